@@ -45,7 +45,11 @@ func (f *failure) Unwrap() error { return failureCodes[f.Code] }
 // failureCodes lists the sentinel errors that a command can return. The codes are stored in
 // snapshots and must never change.
 var failureCodes = map[string]error{
-	"invalid": ErrInvalid, "not-found": ErrNotFound, "taken": ErrTaken, "in-use": ErrInUse, "no-port": ErrNoPort,
+	"invalid":   ErrInvalid,
+	"not-found": ErrNotFound,
+	"taken":     ErrTaken,
+	"in-use":    ErrInUse,
+	"no-port":   ErrNoPort,
 }
 
 // maxFailureBytes limits the length of a failure message, which is stored in the state and may quote

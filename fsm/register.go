@@ -16,8 +16,13 @@ func (s *state) collectorPut(index uint64, at time.Time, b CollectorPut) (Result
 		return Result{}, err
 	}
 	next := Collector{
-		ID: b.ID, Cluster: b.Cluster, Node: b.Node, Address: b.Address, Port: b.Port,
-		State: StateActive, External: b.External,
+		ID:       b.ID,
+		Cluster:  b.Cluster,
+		Node:     b.Node,
+		Address:  b.Address,
+		Port:     b.Port,
+		State:    StateActive,
+		External: b.External,
 	}
 	old, known, err := s.registered(b)
 	switch {

@@ -400,8 +400,14 @@ func (s *state) keepCollector(index uint64, c Collector, beat Beat) error {
 		s.deleteCollector(index, other)
 	}
 	_, err := s.collectorPut(index, beat.Last, CollectorPut{
-		ID: c.ID, Cluster: c.Cluster, Node: c.Node, Address: c.Address, Port: c.Port,
-		External: c.External, EveryMS: beat.Every.Milliseconds(), Token: c.Token,
+		ID:       c.ID,
+		Cluster:  c.Cluster,
+		Node:     c.Node,
+		Address:  c.Address,
+		Port:     c.Port,
+		External: c.External,
+		EveryMS:  beat.Every.Milliseconds(),
+		Token:    c.Token,
 	})
 	if err != nil || c.State != StateDraining {
 		return err

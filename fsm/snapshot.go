@@ -68,7 +68,11 @@ func (z frozenState) write(to io.Writer) (sum [sha256.Size]byte, err error) {
 	w := recordWriter{buf: buf}
 	w.raw([]byte(snapshotMagic + string(rune(snapshotVersion))))
 	w.put(recordHeader, headerRecord{
-		Applied: z.Applied, NetworkID: z.NetworkID, TableIndex: z.Table.Index, ByToken: z.ByToken, MinLevel: z.MinLevel,
+		Applied:    z.Applied,
+		NetworkID:  z.NetworkID,
+		TableIndex: z.Table.Index,
+		ByToken:    z.ByToken,
+		MinLevel:   z.MinLevel,
 	})
 	for _, name := range z.Table.Names() {
 		w.put(recordCluster, clusterRecordOf(z.Table.Clusters[name]))

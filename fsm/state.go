@@ -60,8 +60,12 @@ type state struct {
 
 func newState() *state {
 	return &state{
-		clusters: map[ClusterName]*Cluster{}, beats: map[CollectorID]Beat{}, requests: newRequests(), index: newIndex(),
-		published: Table{Clusters: map[ClusterName]Cluster{}}, dirty: map[ClusterName]struct{}{},
+		clusters:  map[ClusterName]*Cluster{},
+		beats:     map[CollectorID]Beat{},
+		requests:  newRequests(),
+		index:     newIndex(),
+		published: Table{Clusters: map[ClusterName]Cluster{}},
+		dirty:     map[ClusterName]struct{}{},
 	}
 }
 

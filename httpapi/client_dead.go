@@ -47,7 +47,12 @@ func (c *Client) ListDead(ctx context.Context, f DeadFilter, after string, limit
 func deadValues(f DeadFilter, after string, limit int) url.Values {
 	q := url.Values{"limit": {strconv.Itoa(limit)}}
 	for key, value := range map[string]string{
-		"spool": f.Spool, "collector": f.Collector, "cluster": f.Cluster, "code": f.Code, "name": f.Name, "after": after,
+		"spool":     f.Spool,
+		"collector": f.Collector,
+		"cluster":   f.Cluster,
+		"code":      f.Code,
+		"name":      f.Name,
+		"after":     after,
 	} {
 		if value != "" {
 			q.Set(key, value)

@@ -318,9 +318,17 @@ func (p *Problem) MarshalJSON() ([]byte, error) { return json.Marshal(p.wire()) 
 
 func (p *Problem) wire() problemJSON {
 	return problemJSON{
-		Type: p.Type, Title: p.Title, Status: p.Status, Code: p.Code,
-		Detail: p.Detail, RequestID: p.RequestID, RetryAfterS: wholeSeconds(p.RetryAfter), Mistakes: p.Mistakes,
-		Paused: p.Paused, Obstacle: p.Obstacle, Structures: p.Structures.withOrigin(),
+		Type:        p.Type,
+		Title:       p.Title,
+		Status:      p.Status,
+		Code:        p.Code,
+		Detail:      p.Detail,
+		RequestID:   p.RequestID,
+		RetryAfterS: wholeSeconds(p.RetryAfter),
+		Mistakes:    p.Mistakes,
+		Paused:      p.Paused,
+		Obstacle:    p.Obstacle,
+		Structures:  p.Structures.withOrigin(),
 	}
 }
 
@@ -331,9 +339,17 @@ func (p *Problem) UnmarshalJSON(b []byte) error {
 		return err
 	}
 	*p = Problem{
-		Type: truncate(j.Type), Title: truncate(j.Title), Status: j.Status, Code: truncate(j.Code),
-		Detail: truncate(j.Detail), RequestID: truncate(j.RequestID), RetryAfter: retryAfter(j.RetryAfterS), Mistakes: j.Mistakes,
-		Paused: j.Paused, Obstacle: truncate(j.Obstacle), Structures: j.Structures.withOrigin(),
+		Type:       truncate(j.Type),
+		Title:      truncate(j.Title),
+		Status:     j.Status,
+		Code:       truncate(j.Code),
+		Detail:     truncate(j.Detail),
+		RequestID:  truncate(j.RequestID),
+		RetryAfter: retryAfter(j.RetryAfterS),
+		Mistakes:   j.Mistakes,
+		Paused:     j.Paused,
+		Obstacle:   truncate(j.Obstacle),
+		Structures: j.Structures.withOrigin(),
 	}
 	return nil
 }

@@ -29,8 +29,13 @@ func (r Retained) Plus(other Retained) Retained {
 		example = r
 	}
 	return Retained{
-		Files: r.Files + other.Files, Bytes: r.Bytes + other.Bytes, OldestS: max(r.OldestS, other.OldestS), Failed: r.Failed + other.Failed,
-		FailedName: example.FailedName, FailedReason: example.FailedReason, Remedy: example.Remedy,
+		Files:        r.Files + other.Files,
+		Bytes:        r.Bytes + other.Bytes,
+		OldestS:      max(r.OldestS, other.OldestS),
+		Failed:       r.Failed + other.Failed,
+		FailedName:   example.FailedName,
+		FailedReason: example.FailedReason,
+		Remedy:       example.Remedy,
 	}
 }
 

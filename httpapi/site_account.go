@@ -46,10 +46,17 @@ func (a SiteAccount) bounded() SiteAccount {
 	out := SiteAccount{Path: boundedText(a.Path, maxSitePath), Copied: a.Copied}
 	if c := a.Account; c != nil {
 		out.Account = &Account{
-			Delivered: boundedEntries(c.Delivered), ToGo: boundedEntries(c.ToGo), Failed: boundedEntries(c.Failed), LeftOut: boundedEntries(c.LeftOut),
-			DeliveredBytes: boundedBytes(c.DeliveredBytes), ToGoBytes: boundedBytes(c.ToGoBytes), SentBytes: boundedBytes(min(c.SentBytes, c.ToGoBytes)),
-			BytesPerS: boundedBytes(c.BytesPerS), LeftS: min(max(c.LeftS, 0), maxSiteAgeS), Counting: c.Counting,
-			Directories: boundedEntries(c.Directories),
+			Delivered:      boundedEntries(c.Delivered),
+			ToGo:           boundedEntries(c.ToGo),
+			Failed:         boundedEntries(c.Failed),
+			LeftOut:        boundedEntries(c.LeftOut),
+			DeliveredBytes: boundedBytes(c.DeliveredBytes),
+			ToGoBytes:      boundedBytes(c.ToGoBytes),
+			SentBytes:      boundedBytes(min(c.SentBytes, c.ToGoBytes)),
+			BytesPerS:      boundedBytes(c.BytesPerS),
+			LeftS:          min(max(c.LeftS, 0), maxSiteAgeS),
+			Counting:       c.Counting,
+			Directories:    boundedEntries(c.Directories),
 		}
 	}
 	for _, l := range a.LeftOut {
@@ -62,7 +69,10 @@ func (a SiteAccount) bounded() SiteAccount {
 			continue
 		}
 		out.LeftOut = append(out.LeftOut, LeftOut{
-			Kind: boundedText(l.Kind, maxSiteName), Reason: boundedText(l.Reason, maxSiteName), Entries: entries, Sample: boundedText(l.Sample, maxSiteName),
+			Kind:    boundedText(l.Kind, maxSiteName),
+			Reason:  boundedText(l.Reason, maxSiteName),
+			Entries: entries,
+			Sample:  boundedText(l.Sample, maxSiteName),
 		})
 	}
 	return out

@@ -127,9 +127,12 @@ func (r SiteReport) Bounded() SiteReport {
 	for _, s := range r.Spools {
 		if len(out.Spools) < maxSiteSpools && (s.Kind == KindOutbox || s.Kind == KindInbox) {
 			out.Spools = append(out.Spools, SiteSpool{
-				Name: boundedText(s.Name, maxSiteName), Kind: s.Kind,
-				SiteState: s.SiteState.bounded(), SiteAccount: s.SiteAccount.bounded(), Work: s.Work.bounded(),
-				Clusters: boundedNames(s.Clusters[:min(len(s.Clusters), maxSiteRoutes)]),
+				Name:        boundedText(s.Name, maxSiteName),
+				Kind:        s.Kind,
+				SiteState:   s.SiteState.bounded(),
+				SiteAccount: s.SiteAccount.bounded(),
+				Work:        s.Work.bounded(),
+				Clusters:    boundedNames(s.Clusters[:min(len(s.Clusters), maxSiteRoutes)]),
 			})
 		}
 	}

@@ -137,8 +137,13 @@ func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
 			state = fsm.StateActive
 		}
 		out.Collectors = append(out.Collectors, ClusterCollector{
-			ID: string(m.ID), Node: m.Node, Address: m.Address, Port: m.Port,
-			State: state, Alive: alive == nil || alive(m), External: m.External,
+			ID:       string(m.ID),
+			Node:     m.Node,
+			Address:  m.Address,
+			Port:     m.Port,
+			State:    state,
+			Alive:    alive == nil || alive(m),
+			External: m.External,
 		})
 	}
 	return out
@@ -245,8 +250,13 @@ func (r *tableReader) key(expr string) (*regexp.Regexp, error) {
 
 func (m ClusterCollector) collector(cluster fsm.ClusterName) (fsm.Collector, error) {
 	out := fsm.Collector{
-		ID: fsm.CollectorID(m.ID), Cluster: cluster, Node: m.Node, Address: m.Address, Port: m.Port,
-		State: m.State, External: m.External,
+		ID:       fsm.CollectorID(m.ID),
+		Cluster:  cluster,
+		Node:     m.Node,
+		Address:  m.Address,
+		Port:     m.Port,
+		State:    m.State,
+		External: m.External,
 	}
 	if err := fsm.CheckIdent(m.ID); err != nil {
 		return out, err

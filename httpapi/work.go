@@ -69,8 +69,11 @@ func (w *Work) bounded() *Work {
 		return nil
 	}
 	return &Work{
-		Files: min(max(w.Files, 0), maxSiteFiles), OldestS: min(max(w.OldestS, 0), maxSiteAgeS),
-		State: WorkState(boundedText(string(w.State), maxSiteName)), FilesPerS: min(max(w.FilesPerS, 0), maxSiteFiles),
-		Outbox: boundedText(w.Outbox, maxSiteName), Urgent: w.Urgent,
+		Files:     min(max(w.Files, 0), maxSiteFiles),
+		OldestS:   min(max(w.OldestS, 0), maxSiteAgeS),
+		State:     WorkState(boundedText(string(w.State), maxSiteName)),
+		FilesPerS: min(max(w.FilesPerS, 0), maxSiteFiles),
+		Outbox:    boundedText(w.Outbox, maxSiteName),
+		Urgent:    w.Urgent,
 	}
 }

@@ -245,8 +245,12 @@ func (p *Pool) rejectLocked(m Member, reason error) bool {
 		return false
 	}
 	r := Refusal{
-		NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: time.Now(),
-		Reason: reason.Error(), Fatal: errors.Is(reason, errDuplicateNode) && m.NodeID == p.table.self.NodeID,
+		NodeID:  m.NodeID,
+		Name:    m.Name,
+		Address: m.Address,
+		At:      time.Now(),
+		Reason:  reason.Error(),
+		Fatal:   errors.Is(reason, errDuplicateNode) && m.NodeID == p.table.self.NodeID,
 		Foreign: errors.Is(reason, errOtherNetwork),
 	}
 	if !p.refused.record(r) {

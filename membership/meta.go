@@ -224,9 +224,13 @@ func decodeMeta(b []byte) (Meta, error) {
 	}
 	later := b[1] > metaRevision
 	m := Meta{
-		NodeID: formatUUID(b[2:18]), Incarnation: binary.BigEndian.Uint64(b[34:]),
-		HTTPPort: uint16At(b, 42), RaftPort: uint16At(b, 44), Expect: uint16At(b, 46), Level: uint16At(b, 48),
-		HasState: b[50]&flagHasState != 0,
+		NodeID:      formatUUID(b[2:18]),
+		Incarnation: binary.BigEndian.Uint64(b[34:]),
+		HTTPPort:    uint16At(b, 42),
+		RaftPort:    uint16At(b, 44),
+		Expect:      uint16At(b, 46),
+		Level:       uint16At(b, 48),
+		HasState:    b[50]&flagHasState != 0,
 	}
 	if network := formatUUID(b[18:34]); network != zeroUUID {
 		m.NetworkID = network

@@ -79,10 +79,16 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 		return nil, err
 	}
 	p := &Pool{
-		config: config, name: config.Meta.gossipName(), log: newLogQueue(config.Logger), transport: config.transport,
-		dirty: make(chan struct{}, 1), changed: make(chan struct{}),
-		table: newTable(Member{Meta: config.Meta, State: StateAlive, Since: time.Now()}),
-		meta:  meta, refused: make(refusals), generations: make(map[string]Member),
+		config:      config,
+		name:        config.Meta.gossipName(),
+		log:         newLogQueue(config.Logger),
+		transport:   config.transport,
+		dirty:       make(chan struct{}, 1),
+		changed:     make(chan struct{}),
+		table:       newTable(Member{Meta: config.Meta, State: StateAlive, Since: time.Now()}),
+		meta:        meta,
+		refused:     make(refusals),
+		generations: make(map[string]Member),
 	}
 	p.exit, p.updated = make(chan struct{}, 1), make(chan struct{})
 	p.log.onLibraryLine = p.parseLibraryLog

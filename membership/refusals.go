@@ -78,7 +78,12 @@ func (t *table) clashes() []Refusal {
 			at = first.Since
 		}
 		out = append(out, Refusal{
-			NodeID: m.NodeID, Name: m.Name, Address: m.Address, At: at, Clash: true, Fatal: m.NodeID == t.self.NodeID,
+			NodeID:  m.NodeID,
+			Name:    m.Name,
+			Address: m.Address,
+			At:      at,
+			Clash:   true,
+			Fatal:   m.NodeID == t.self.NodeID,
 			Reason: fmt.Sprintf("the name %q is already used by the node at %s; rename or stop the node at %s",
 				m.Name, first.Address, m.Address),
 		})

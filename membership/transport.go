@@ -78,7 +78,11 @@ func openSockets(ctx context.Context, stack Stack, address string, security Secu
 		ip = ips[0]
 	}
 	s := &sockets{
-		stack: stack, security: security, logger: logger, packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
+		stack:    stack,
+		security: security,
+		logger:   logger,
+		packets:  make(chan *memberlist.Packet),
+		streams:  make(chan net.Conn),
 	}
 	for range portTries {
 		if err = s.listen(ctx, netip.AddrPortFrom(ip, uint16(port))); err == nil || port != 0 {

@@ -45,10 +45,17 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		sessions = login.NewLocal(authorize)
 	}
 	n.admin = access.NewServer(n.life, n.network.WatchAddress(admin.New(admin.Config{
-		Hosts: hosts, Authorize: authorize, Identify: n.access.Identify, At: n.overview.At, ViewOf: n.overview.ViewOf, Reject: legacy.Reject,
-		Names: adminNames{n}, LoadZone: sendwindow.LoadZone,
-		Page: page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}), ResolveSession: sessions.Resolve,
-		Logger: n.log.With("component", "admin"),
+		Hosts:          hosts,
+		Authorize:      authorize,
+		Identify:       n.access.Identify,
+		At:             n.overview.At,
+		ViewOf:         n.overview.ViewOf,
+		Reject:         legacy.Reject,
+		Names:          adminNames{n},
+		LoadZone:       sendwindow.LoadZone,
+		Page:           page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}),
+		ResolveSession: sessions.Resolve,
+		Logger:         n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...)), n.log)
 	n.admin.Start(guard.ListenAdmin(ln), func(err error) { n.fail(fmt.Errorf("admin API stopped: %w", err)) })
 	return nil
@@ -60,7 +67,10 @@ func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 	table := tables.New(tables.Config{Network: n.network, Static: true})
 	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, ViewOf: n.overview.ViewOf, Logger: n.log.With("component", "admin")},
 		append(n.localHandlers(), table.Handlers(), admin.Handlers{
-			"GET /metrics": rejectInTunnel, "GET /v1/tunnels": rejectInTunnel, "POST /v1/leave": rejectInTunnel, "POST /v1/rejoin": rejectInTunnel,
+			"GET /metrics":    rejectInTunnel,
+			"GET /v1/tunnels": rejectInTunnel,
+			"POST /v1/leave":  rejectInTunnel,
+			"POST /v1/rejoin": rejectInTunnel,
 		})...)
 }
 
@@ -95,9 +105,16 @@ func (n *Node) networkHandlers() []admin.Handlers {
 		backlog = n.overview.Backlog
 	}
 	table := tables.New(tables.Config{
-		Network: n.network, Name: n.cfg.Name, Static: static, RecordContact: n.recordContact, NodeNames: n.network.Names().NodesForSites,
-		AllNodeNames: n.network.Names().AllNodes, CheckSite: n.checkSite, CheckFollower: n.checkFollower, Runs: n.network.Runs(),
-		Backlog: backlog,
+		Network:       n.network,
+		Name:          n.cfg.Name,
+		Static:        static,
+		RecordContact: n.recordContact,
+		NodeNames:     n.network.Names().NodesForSites,
+		AllNodeNames:  n.network.Names().AllNodes,
+		CheckSite:     n.checkSite,
+		CheckFollower: n.checkFollower,
+		Runs:          n.network.Runs(),
+		Backlog:       backlog,
 	})
 	scraped := &metrics.Collector{Status: n.reporter.Status, Problems: n.reporter.Problems, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
 	scraped.AllowsSilence = n.reporter.AllowsSilence

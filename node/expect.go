@@ -7,10 +7,15 @@ import (
 
 // newMonitor returns the monitor of the setting expect. It reads the members' histories, and never a site's.
 func (n *Node) newMonitor() *expect.Monitor {
-	m := expect.New(expect.Config{Name: n.cfg.Name, Table: n.Table, Removals: n.network.Names().Removals, Members: func() []query.Member {
-		own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.network.Names().PresentNodes}
-		return n.overview.History(own).Members(n.network.OtherMembers())
-	}})
+	m := expect.New(expect.Config{
+		Name:     n.cfg.Name,
+		Table:    n.Table,
+		Removals: n.network.Names().Removals,
+		Members: func() []query.Member {
+			own := query.HistoryReader{Name: n.cfg.Name, NodeID: n.id.Get().NodeID, History: n.history, NodeNames: n.network.Names().PresentNodes}
+			return n.overview.History(own).Members(n.network.OtherMembers())
+		},
+	})
 	m.Configure(n.cfg.Expect, n.cfg.Notify)
 	return m
 }

@@ -27,8 +27,13 @@ func (n *Node) fleetAdmin() (fleet.Admin, error) {
 		return fleet.Admin{}, err
 	}
 	return fleet.Admin{
-		Member: m, Sites: m.Sites(), Orphans: m.Orphans(), Records: access.NewRecords(m), Tokens: n.access.Tokens(), MarkLate: n.expected.MarkLate,
-		Waiting: n.waiting(m),
+		Member:   m,
+		Sites:    m.Sites(),
+		Orphans:  m.Orphans(),
+		Records:  access.NewRecords(m),
+		Tokens:   n.access.Tokens(),
+		MarkLate: n.expected.MarkLate,
+		Waiting:  n.waiting(m),
 	}, nil
 }
 
@@ -42,8 +47,13 @@ func (n *Node) openBackupCheck() *backupcheck.Monitor {
 		return m.View(), nil
 	}
 	return backupcheck.Open(backupcheck.Config{
-		Name: n.cfg.Name, ConfigFile: n.cfg.File, DataDir: n.cfg.DataDir, Backlog: n.id.Backlog(), View: view,
-		Keys: func() *keyring.Ring { return n.config().Security.Keys }, Logger: n.log,
+		Name:       n.cfg.Name,
+		ConfigFile: n.cfg.File,
+		DataDir:    n.cfg.DataDir,
+		Backlog:    n.id.Backlog(),
+		View:       view,
+		Keys:       func() *keyring.Ring { return n.config().Security.Keys },
+		Logger:     n.log,
 	})
 }
 
@@ -94,7 +104,10 @@ func (n *Node) restoreLoop() {
 		}
 		unadopted, isKnown := m.Orphans().Unadopted()
 		return restored.Observation{
-			Table: n.Table(), Unadopted: unadopted, Elsewhere: m.Orphans().UnadoptedElsewhere, HasToken: m.Orphans().HasToken,
+			Table:       n.Table(),
+			Unadopted:   unadopted,
+			Elsewhere:   m.Orphans().UnadoptedElsewhere,
+			HasToken:    m.Orphans().HasToken,
 			ActiveSince: n.network.Names().ActiveSince,
 		}, isKnown
 	})

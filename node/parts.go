@@ -67,11 +67,22 @@ func (n *Node) openParts() (err error) {
 	n.logging.names.Store(n.network.Names())
 	n.access.Attach(n.network)
 	n.tunnels = site.NewTunnels(site.TunnelsConfig{
-		Node: n.cfg, NodeID: nodeID, Network: n.network, Roster: n.network.Roster(), Access: n.access, Outgoing: outgoing, Logger: n.log,
+		Node:     n.cfg,
+		NodeID:   nodeID,
+		Network:  n.network,
+		Roster:   n.network.Roster(),
+		Access:   n.access,
+		Outgoing: outgoing,
+		Logger:   n.log,
 		OptedOut: func() bool { return n.config().Managed.Off },
 	})
 	n.gateway = fleet.NewGateway(fleet.GatewayConfig{
-		Kind: n.cfg.Kind(), NodeID: nodeID, Table: n.network.Table, Members: n.network.Gateways, Access: n.access, Outgoing: outgoing,
+		Kind:     n.cfg.Kind(),
+		NodeID:   nodeID,
+		Table:    n.network.Table,
+		Members:  n.network.Gateways,
+		Access:   n.access,
+		Outgoing: outgoing,
 	})
 	listen, toCollectors := n.tunnels.Listen, n.tunnels.ToCollectors()
 	if n.cfg.Kind() == config.KindMember {
@@ -79,9 +90,14 @@ func (n *Node) openParts() (err error) {
 	}
 	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
 	n.history, n.historyErr = history.Open(history.Config{
-		Dir: filepath.Join(dir, datadir.HistoryDir), LimitBytes: n.cfg.Log.HistoryBytes, Keep: n.cfg.Log.HistoryKeep, FreeBytes: usable,
-		FirstStart: n.id.Get().Incarnation == 1, Logger: n.log, Observe: n.recordTransfers,
-		OnRemoval: n.network.Names().ForgetWorkers,
+		Dir:        filepath.Join(dir, datadir.HistoryDir),
+		LimitBytes: n.cfg.Log.HistoryBytes,
+		Keep:       n.cfg.Log.HistoryKeep,
+		FreeBytes:  usable,
+		FirstStart: n.id.Get().Incarnation == 1,
+		Logger:     n.log,
+		Observe:    n.recordTransfers,
+		OnRemoval:  n.network.Names().ForgetWorkers,
 	})
 	if n.historyErr != nil {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
@@ -95,22 +111,55 @@ func (n *Node) openParts() (err error) {
 	n.own = disk.NewOwn(n.cfg.OwnPaths())
 	n.activity = status.NewRecorder()
 	n.inboxes, err = receiving.New(n.life, receiving.Config{
-		Machine: n.env.Machine, DataDir: dir, Backlog: n.id.Backlog(), NodeID: nodeID, NetworkID: n.network.ID, Network: n.network.Collectors, Guard: n.access.Guard(), Authorize: n.access.Authorize, Identify: n.access.Sender, Tunnels: listen,
-		NodeNames: n.network.Names().PresentNodes, Mounts: n.mounts, History: n.history, Arrived: n.activity.CountArrival, Fail: n.fail, Logger: n.log,
+		Machine:        n.env.Machine,
+		DataDir:        dir,
+		Backlog:        n.id.Backlog(),
+		NodeID:         nodeID,
+		NetworkID:      n.network.ID,
+		Network:        n.network.Collectors,
+		Guard:          n.access.Guard(),
+		Authorize:      n.access.Authorize,
+		Identify:       n.access.Sender,
+		Tunnels:        listen,
+		NodeNames:      n.network.Names().PresentNodes,
+		Mounts:         n.mounts,
+		History:        n.history,
+		Arrived:        n.activity.CountArrival,
+		Fail:           n.fail,
+		Logger:         n.log,
 		IsMember:       n.cfg.Kind() == config.KindMember,
 		OnMemberName:   n.network.Names().RecordSender,
-		OnOtherNetwork: n.recordOtherNetwork, Own: n.own, CheckDirectory: n.checkDirectory,
-		Pause: func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
+		OnOtherNetwork: n.recordOtherNetwork,
+		Own:            n.own,
+		CheckDirectory: n.checkDirectory,
+		Pause:          func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
 	})
 	if err != nil {
 		return err
 	}
 	n.outboxes, err = sending.New(n.life, sending.Config{
-		Outboxes: n.cfg.Uploaders, DataDir: dir, NodeID: nodeID, NodeName: n.cfg.Name, Network: n.network, NodeNames: n.network.Names().PresentNodes, Access: toCollectors,
-		Mounts: n.mounts, Own: n.own, History: n.history, Logger: n.log, MaySend: n.access.MaySend, Remedies: n.cfg.TokenRemedies(),
-		Catalog: n.catalog, RetainingHere: n.inboxes.AcknowledgingProcessed, CheckDirectory: n.checkDirectory, IsInbox: n.isInbox, Poller: n.env.Poller,
-		HasCollector: n.inboxes.Has, Generation: func() uint64 { return n.id.Get().NetworkGeneration },
-		IsFirstStart: n.isFirstStart, IsFirstDevice: n.network.IsFirstDevice,
+		Outboxes:       n.cfg.Uploaders,
+		DataDir:        dir,
+		NodeID:         nodeID,
+		NodeName:       n.cfg.Name,
+		Network:        n.network,
+		NodeNames:      n.network.Names().PresentNodes,
+		Access:         toCollectors,
+		Mounts:         n.mounts,
+		Own:            n.own,
+		History:        n.history,
+		Logger:         n.log,
+		MaySend:        n.access.MaySend,
+		Remedies:       n.cfg.TokenRemedies(),
+		Catalog:        n.catalog,
+		RetainingHere:  n.inboxes.AcknowledgingProcessed,
+		CheckDirectory: n.checkDirectory,
+		IsInbox:        n.isInbox,
+		Poller:         n.env.Poller,
+		HasCollector:   n.inboxes.Has,
+		Generation:     func() uint64 { return n.id.Get().NetworkGeneration },
+		IsFirstStart:   n.isFirstStart,
+		IsFirstDevice:  n.network.IsFirstDevice,
 	})
 	if err != nil {
 		return err
@@ -131,31 +180,63 @@ func (n *Node) connectReporting() {
 		CountAtWorkers: n.outboxes.CountFailed,
 	})
 	n.notifier = notify.New(notify.Config{
-		Node: name, Machine: n.env.Machine, DataDir: n.cfg.DataDir, Proxy: string(n.cfg.Network.Proxy), Peers: n.reachableMembers,
-		Logger: n.log.With("component", "notify"),
+		Node:    name,
+		Machine: n.env.Machine,
+		DataDir: n.cfg.DataDir,
+		Proxy:   string(n.cfg.Network.Proxy),
+		Peers:   n.reachableMembers,
+		Logger:  n.log.With("component", "notify"),
 	})
 	n.notifier.Configure(n.cfg.Notify)
 	n.expected = n.newMonitor()
 	n.backups = n.openBackupCheck()
 	n.reporter = status.NewReporter(status.Config{
-		Name: name, NodeID: nodeID, DataDir: n.cfg.DataDir, IsClient: isClient, UsesToken: n.access.UsesToken(), State: n.state,
-		Collectors: n.network.Collectors,
-		Departure:  n.network.Departure,
-		Network:    n.network, Access: n.access, Outboxes: n.outboxes, Inboxes: n.inboxes, Webhooks: n.notifier, Tunnels: n.tunnels,
-		History: n.history, HistoryErr: n.historyErr, Expectations: n.expected, Viewer: n.viewer(),
-		Sources: []status.Source{n.outboxes.Router, n.backups},
+		Name:         name,
+		NodeID:       nodeID,
+		DataDir:      n.cfg.DataDir,
+		IsClient:     isClient,
+		UsesToken:    n.access.UsesToken(),
+		State:        n.state,
+		Collectors:   n.network.Collectors,
+		Departure:    n.network.Departure,
+		Network:      n.network,
+		Access:       n.access,
+		Outboxes:     n.outboxes,
+		Inboxes:      n.inboxes,
+		Webhooks:     n.notifier,
+		Tunnels:      n.tunnels,
+		History:      n.history,
+		HistoryErr:   n.historyErr,
+		Expectations: n.expected,
+		Viewer:       n.viewer(),
+		Sources:      []status.Source{n.outboxes.Router, n.backups},
 	})
 	n.network.CompleteHealthWith(n.reporter.CompleteHealth)
 	n.network.Departure.CheckWith(n.inboxes.LeftBehind)
 	n.network.ReportWith(siteSource{samples: n.reporter.Sampler(), config: n.config, access: n.access, network: n.network})
 	tracer := trace.New(trace.Config{
-		Name: name, NodeID: nodeID, History: n.history, Locators: []trace.Locator{n.outboxes, n.inboxes},
-		NodeNames: n.network.Names().PresentNodes, KnownNames: n.network.Names().RecordedNodes, SenderAddress: n.inboxes.SenderAddress,
+		Name:          name,
+		NodeID:        nodeID,
+		History:       n.history,
+		Locators:      []trace.Locator{n.outboxes, n.inboxes},
+		NodeNames:     n.network.Names().PresentNodes,
+		KnownNames:    n.network.Names().RecordedNodes,
+		SenderAddress: n.inboxes.SenderAddress,
 	})
 	n.overview = query.New(query.Config{
-		Name: name, NodeID: nodeID, IsClient: isClient, Network: n.network, Reporter: n.reporter, Tracer: tracer, SourceOf: n.sourceOf, MarkLate: n.expected.MarkLate,
-		AuthorizeForward: n.access.AuthorizeForward, SiteClient: n.gateway.SiteClient, Activity: n.activity.Activity, Viewer: n.viewer(),
-		FailedCommand: n.inboxes.FailedCommand,
+		Name:             name,
+		NodeID:           nodeID,
+		IsClient:         isClient,
+		Network:          n.network,
+		Reporter:         n.reporter,
+		Tracer:           tracer,
+		SourceOf:         n.sourceOf,
+		MarkLate:         n.expected.MarkLate,
+		AuthorizeForward: n.access.AuthorizeForward,
+		SiteClient:       n.gateway.SiteClient,
+		Activity:         n.activity.Activity,
+		Viewer:           n.viewer(),
+		FailedCommand:    n.inboxes.FailedCommand,
 	})
 }
 
@@ -171,10 +252,14 @@ func (n *Node) sourceOf(path string) (trace.Source, bool) {
 func (n *Node) viewer() display.Viewer {
 	place := n.cfg.Place()
 	place.Accepts = n.tunnels.Accepts
-	return display.Viewer{Place: place, Names: n.collectorNames, Table: func() fsm.Table {
-		table, _ := n.network.Table()
-		return table
-	}}
+	return display.Viewer{
+		Place: place,
+		Names: n.collectorNames,
+		Table: func() fsm.Table {
+			table, _ := n.network.Table()
+			return table
+		},
+	}
 }
 
 func (n *Node) accessConfig() access.Config {
@@ -189,8 +274,15 @@ func (n *Node) accessConfig() access.Config {
 		}
 	}
 	return access.Config{
-		Name: c.Name, DataDir: c.DataDir, HostNames: names, Static: c.Kind() == config.KindStatic, Servers: c.Network.Servers,
-		Machine: n.env.Machine, Identity: n.id, Settings: accessSettings(c), Logger: n.log,
+		Name:      c.Name,
+		DataDir:   c.DataDir,
+		HostNames: names,
+		Static:    c.Kind() == config.KindStatic,
+		Servers:   c.Network.Servers,
+		Machine:   n.env.Machine,
+		Identity:  n.id,
+		Settings:  accessSettings(c),
+		Logger:    n.log,
 	}
 }
 

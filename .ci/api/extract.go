@@ -12,8 +12,11 @@ import (
 // removed field, and reject a type that has moved and left an alias.
 func extract(pkg *types.Package, p promise) *types.Package {
 	e := extractor{
-		from: pkg, to: types.NewPackage(pkg.Path(), pkg.Name()), module: strings.TrimSuffix(pkg.Path(), p.dir),
-		copies: map[*types.Named]*types.Named{}, only: map[types.Type][]string{},
+		from:   pkg,
+		to:     types.NewPackage(pkg.Path(), pkg.Name()),
+		module: strings.TrimSuffix(pkg.Path(), p.dir),
+		copies: map[*types.Named]*types.Named{},
+		only:   map[types.Type][]string{},
 	}
 	for name, members := range p.only {
 		if named := namedBy(pkg.Scope().Lookup(name)); named != nil {

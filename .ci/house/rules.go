@@ -150,8 +150,11 @@ func checkFile(file string, src []byte) ([]string, error) {
 
 // ownedTexts lists the beginnings of string literals that belong to one package.
 var ownedTexts = map[string]string{
-	`"systemctl"`: "node/machine/service", `"journalctl"`: "node/machine/service", `"getent"`: "spool/disk/userdb",
-	`"system.posix_acl`: "spool/disk/perm", `"/proc/self/mountinfo`: "spool/disk/mount",
+	`"systemctl"`:           "node/machine/service",
+	`"journalctl"`:          "node/machine/service",
+	`"getent"`:              "spool/disk/userdb",
+	`"system.posix_acl`:     "spool/disk/perm",
+	`"/proc/self/mountinfo`: "spool/disk/mount",
 }
 
 // bypassedOwner returns the package that a node should leave a question about the machine to, or "".

@@ -72,7 +72,10 @@ type outbox struct {
 
 func (g *gateway) add(r *relay, unit time.Duration) error {
 	maker, err := bucket.Open(bucket.Config{
-		Dir: r.outbox(), Unit: unit, Prefix: "load-" + r.name + "-", Journal: true,
+		Dir:     r.outbox(),
+		Unit:    unit,
+		Prefix:  "load-" + r.name + "-",
+		Journal: true,
 		OnError: func(err error) { g.log.Warn("cannot write file; will retry", "node", r.name, "err", err) },
 	})
 	if err != nil {

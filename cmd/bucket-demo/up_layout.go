@@ -118,11 +118,20 @@ func (l layout) staticFile() string { return filepath.Join(l.dir, "static.yaml")
 func (l layout) writeConfig(i int) error {
 	base := l.nodePort(i)
 	values := map[string]any{
-		"Name": l.nodeName(i), "Data": l.dataDir(i), "Nodes": l.nodes,
-		"HTTP": l.addr(base), "Raft": l.addr(base + 1), "Gossip": l.addr(base + 2), "Join": l.seeds(),
-		"Collectors": l.port(portCollectors), "Static": "", "Acknowledge": config.AcknowledgePublished,
-		"GatewayOut": filepath.Join(l.share(i, "gateway"), "out"), "VisualizeOut": filepath.Join(l.share(i, "visualize"), "out"),
-		"VisualizeIn": filepath.Join(l.share(i, "visualize"), "in"), "ArchiveIn": filepath.Join(l.share(i, "archive"), "in"),
+		"Name":         l.nodeName(i),
+		"Data":         l.dataDir(i),
+		"Nodes":        l.nodes,
+		"HTTP":         l.addr(base),
+		"Raft":         l.addr(base + 1),
+		"Gossip":       l.addr(base + 2),
+		"Join":         l.seeds(),
+		"Collectors":   l.port(portCollectors),
+		"Static":       "",
+		"Acknowledge":  config.AcknowledgePublished,
+		"GatewayOut":   filepath.Join(l.share(i, "gateway"), "out"),
+		"VisualizeOut": filepath.Join(l.share(i, "visualize"), "out"),
+		"VisualizeIn":  filepath.Join(l.share(i, "visualize"), "in"),
+		"ArchiveIn":    filepath.Join(l.share(i, "archive"), "in"),
 	}
 	if l.static {
 		values["Static"] = l.staticFile()
@@ -169,7 +178,8 @@ func (l layout) specs() []manager.Spec {
 	var specs []manager.Spec
 	for i := range l.nodes {
 		specs = append(specs, manager.Spec{
-			Name: l.nodeName(i), Dir: l.dir,
+			Name:    l.nodeName(i),
+			Dir:     l.dir,
 			Command: []string{l.relay, "start", "--config", l.config(i)},
 		})
 	}
@@ -181,7 +191,8 @@ func (l layout) specs() []manager.Spec {
 	}
 	for _, name := range services {
 		specs = append(specs, manager.Spec{
-			Name: name, Dir: l.dir,
+			Name:    name,
+			Dir:     l.dir,
 			Command: append([]string{l.demo, name}, args[name]...),
 		})
 	}

@@ -55,33 +55,62 @@ const programGroup = "This program:"
 // commandGroups returns the commands in the order of the help, which is the order in which a new user needs them.
 func commandGroups(version string) []commandGroup {
 	return []commandGroup{
-		{title: "Set up machines:", commands: []*cobra.Command{
-			setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewAdd(), setupcmd.NewClose(), setupcmd.NewService(),
-		}},
-		{title: "See what is happening:", commands: []*cobra.Command{
-			statuscmd.NewStatus(), membercmd.NewHealth(), historycmd.NewTrace(),
-		}},
-		{title: "Work with files:", commands: []*cobra.Command{
-			statuscmd.NewWait(), sendcmd.NewSend(), connectorcmd.NewEach(), connectorcmd.NewWork(version), connectorcmd.NewFetch(),
-		}},
-		{title: "See more detail:", isBrief: true, commands: []*cobra.Command{
-			statuscmd.NewPage(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),
-		}},
-		{title: "Control deliveries:", isBrief: true, commands: []*cobra.Command{
-			queuecmd.NewDead(), queuecmd.NewQueue(), queuecmd.NewResend(), queuecmd.NewPause(), queuecmd.NewResume(),
-		}},
-		{title: "Configure and run a node:", isBrief: true, commands: []*cobra.Command{
-			nodecmd.NewCheck(), nodecmd.NewReload(), nodecmd.NewStart(version), setupcmd.NewGrant(), nodecmd.NewConfirm(),
-			nodecmd.NewRoute(), nodecmd.NewNotify(), selftestcmd.NewSelftest(version),
-		}},
-		{title: "Manage the network:", isBrief: true, commands: []*cobra.Command{
-			clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(), accesscmd.NewToken(), accesscmd.NewKey(),
-			clustercmd.NewDrain(), membercmd.NewLeave(), membercmd.NewRemove(), backupcmd.NewBackup(),
-		}},
-		{title: "Rarely needed:", isBrief: true, commands: []*cobra.Command{
-			connectorcmd.NewBucket(), membercmd.NewSnapshot(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(),
-			nodecmd.NewImport(), nodecmd.NewBench(version),
-		}},
+		{
+			title: "Set up machines:",
+			commands: []*cobra.Command{
+				setupcmd.NewInit(), setupcmd.NewInvite(), setupcmd.NewJoin(), setupcmd.NewAdd(), setupcmd.NewClose(), setupcmd.NewService(),
+			},
+		},
+		{
+			title: "See what is happening:",
+			commands: []*cobra.Command{
+				statuscmd.NewStatus(), membercmd.NewHealth(), historycmd.NewTrace(),
+			},
+		},
+		{
+			title: "Work with files:",
+			commands: []*cobra.Command{
+				statuscmd.NewWait(), sendcmd.NewSend(), connectorcmd.NewEach(), connectorcmd.NewWork(version), connectorcmd.NewFetch(),
+			},
+		},
+		{
+			title:   "See more detail:",
+			isBrief: true,
+			commands: []*cobra.Command{
+				statuscmd.NewPage(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),
+			},
+		},
+		{
+			title:   "Control deliveries:",
+			isBrief: true,
+			commands: []*cobra.Command{
+				queuecmd.NewDead(), queuecmd.NewQueue(), queuecmd.NewResend(), queuecmd.NewPause(), queuecmd.NewResume(),
+			},
+		},
+		{
+			title:   "Configure and run a node:",
+			isBrief: true,
+			commands: []*cobra.Command{
+				nodecmd.NewCheck(), nodecmd.NewReload(), nodecmd.NewStart(version), setupcmd.NewGrant(), nodecmd.NewConfirm(),
+				nodecmd.NewRoute(), nodecmd.NewNotify(), selftestcmd.NewSelftest(version),
+			},
+		},
+		{
+			title:   "Manage the network:",
+			isBrief: true,
+			commands: []*cobra.Command{
+				clustercmd.NewClusters(), clustercmd.NewCollectors(), membercmd.NewMembers(), accesscmd.NewToken(), accesscmd.NewKey(),
+				clustercmd.NewDrain(), membercmd.NewLeave(), membercmd.NewRemove(), backupcmd.NewBackup(),
+			},
+		},
+		{
+			title:   "Rarely needed:",
+			isBrief: true,
+			commands: []*cobra.Command{
+				connectorcmd.NewBucket(), membercmd.NewSnapshot(), membercmd.NewLeader(), membercmd.NewRecover(), membercmd.NewRejoin(),
+				nodecmd.NewImport(), nodecmd.NewBench(version),
+			},
+		},
 		{title: programGroup, isBrief: true, commands: []*cobra.Command{newVersion()}},
 	}
 }

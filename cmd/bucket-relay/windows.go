@@ -16,8 +16,11 @@ const oldestWindows = 17763
 
 // lackedOnWindows has the commands that Windows refuses.
 var lackedOnWindows = map[string]config.Feature{
-	"init": config.FeatureMember, "recover": config.FeatureMember, "rejoin": config.FeatureMember,
-	"backup": config.FeatureBackup, "grant": config.FeatureGrant,
+	"init":    config.FeatureMember,
+	"recover": config.FeatureMember,
+	"rejoin":  config.FeatureMember,
+	"backup":  config.FeatureBackup,
+	"grant":   config.FeatureGrant,
 }
 
 // windowsExamples replace the examples that have paths or shell syntax of Linux.

@@ -64,8 +64,15 @@ func Through(conn net.Conn, r Relay) *Conn {
 	known := &r.From.orLocal().paths
 	now := time.Now()
 	c := &Conn{
-		Conn: conn, socket: socket, relay: &r, to: peerOf(socket).Addr(), stall: r.Stall, paths: known, peer: known.relayedPeer(r.Address),
-		progressAt: now, heardAt: now,
+		Conn:       conn,
+		socket:     socket,
+		relay:      &r,
+		to:         peerOf(socket).Addr(),
+		stall:      r.Stall,
+		paths:      known,
+		peer:       known.relayedPeer(r.Address),
+		progressAt: now,
+		heardAt:    now,
 	}
 	c.state, c.observed = readSocket(socket)
 	if !c.observed {

@@ -44,7 +44,12 @@ func readSocket(conn net.Conn) (_ socketState, ok bool) {
 	}
 	p, ok := reporter.Progress()
 	return socketState{
-		least: p.RoundTrip, smoothed: p.RoundTrip, variation: p.RoundTrip / 2, delivered: p.Acknowledged, sinceAck: p.SinceAck, pending: p.Pending,
+		least:     p.RoundTrip,
+		smoothed:  p.RoundTrip,
+		variation: p.RoundTrip / 2,
+		delivered: p.Acknowledged,
+		sinceAck:  p.SinceAck,
+		pending:   p.Pending,
 	}, ok
 }
 

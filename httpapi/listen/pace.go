@@ -35,10 +35,12 @@ type PacedBody struct {
 // PaceBody wraps the body of r, whose response is w, and requires quota bytes in each interval.
 func PaceBody(w http.ResponseWriter, r *http.Request, interval time.Duration, quota int64) *PacedBody {
 	return &PacedBody{
-		r: r.Body, rc: http.NewResponseController(w),
-		interval: interval, quota: quota,
-		left:  interval,
-		ended: r.Body == nil || r.Body == http.NoBody,
+		r:        r.Body,
+		rc:       http.NewResponseController(w),
+		interval: interval,
+		quota:    quota,
+		left:     interval,
+		ended:    r.Body == nil || r.Body == http.NoBody,
 	}
 }
 

@@ -87,7 +87,9 @@ type OutboxQueue struct {
 func newQueueRow(cluster, collector string, names collectorNames) *QueueRow {
 	return &QueueRow{
 		Queue: httpapi.Queue{Queue: httpapi.QueueName(cluster, collector), Cluster: cluster, Collector: collector, Status: httpapi.StatusOK},
-		Name:  names.ofQueue(cluster, collector), In: []OutboxQueue{}, Nodes: []string{},
+		Name:  names.ofQueue(cluster, collector),
+		In:    []OutboxQueue{},
+		Nodes: []string{},
 	}
 }
 

@@ -154,8 +154,15 @@ func (p laneParts) addOutbox(nodeID string, blank End, sp httpapi.Spool, rates m
 
 func (p laneParts) lane(c ClusterRow) Lane {
 	lane := Lane{
-		Name: c.Name, Clusters: 1, Mode: c.Mode, Status: c.Status, Collectors: c.Collectors, Reachable: c.Reachable, Pool: c.Pool,
-		From: p.senders[c.Name], Work: c.Work,
+		Name:       c.Name,
+		Clusters:   1,
+		Mode:       c.Mode,
+		Status:     c.Status,
+		Collectors: c.Collectors,
+		Reachable:  c.Reachable,
+		Pool:       c.Pool,
+		From:       p.senders[c.Name],
+		Work:       c.Work,
 	}
 	lane.NoWorker = c.NoWorker
 	if isTroubled(c.Status) {

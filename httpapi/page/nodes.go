@@ -76,8 +76,14 @@ func (s *survey) newNodeRows() []NodeRow {
 	var rows []NodeRow
 	for _, n := range s.nodes {
 		row := NodeRow{
-			ID: n.id(), Name: n.Name, Version: n.Status.Version, Role: n.Status.Role, Work: workloadOf(n.Spools...),
-			Disk: n.Status.Disk, Warnings: n.Status.Warnings, Condition: conditionOf(n.Status.Condition()),
+			ID:        n.id(),
+			Name:      n.Name,
+			Version:   n.Status.Version,
+			Role:      n.Status.Role,
+			Work:      workloadOf(n.Spools...),
+			Disk:      n.Status.Disk,
+			Warnings:  n.Status.Warnings,
+			Condition: conditionOf(n.Status.Condition()),
 		}
 		if n.Status.Source == httpapi.SourceExpect { // a missing file has its own entry, and is no fault of a member
 			row.Condition = spool.Condition{Status: spool.StatusOK}
@@ -136,9 +142,21 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	var rows []SpoolRow
 	for _, sp := range n.Spools {
 		row := SpoolRow{
-			ID: string(sp.Kind) + " " + sp.Name, Name: sp.Name, Label: names.ofCollector(sp.Name), Kind: sp.Kind, Path: sp.Path, Files: sp.Queued + sp.InFlight, OldestS: sp.OldestS,
-			Account: sp.Account, LeftOut: sp.LeftOut, Work: workloadOf(sp),
-			Copy: sp.Copy, Retained: sp.Retained, Dead: deadLetters(sp), Queues: []QueueRow{}, Condition: conditionOf(sp.Condition()),
+			ID:        string(sp.Kind) + " " + sp.Name,
+			Name:      sp.Name,
+			Label:     names.ofCollector(sp.Name),
+			Kind:      sp.Kind,
+			Path:      sp.Path,
+			Files:     sp.Queued + sp.InFlight,
+			OldestS:   sp.OldestS,
+			Account:   sp.Account,
+			LeftOut:   sp.LeftOut,
+			Work:      workloadOf(sp),
+			Copy:      sp.Copy,
+			Retained:  sp.Retained,
+			Dead:      deadLetters(sp),
+			Queues:    []QueueRow{},
+			Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {
 			row.Label, row.Queues = sp.Name, n.queuesOf(sp.Name, names)

@@ -109,12 +109,29 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 	rows := make([]SiteRow, 0, len(sites))
 	for _, site := range sites {
 		row := SiteRow{
-			ID: site.NodeID, Name: site.Name, Version: site.Version, LastContact: site.LastContact, Silent: site.Silent, Reported: site.Reported,
-			Address: site.Address, Server: site.Server, Files: site.Backlog, Dead: site.Dead, Collectors: site.Collectors,
-			Retained: site.Retained, TokenExpires: site.TokenExpires, TokenSoon: expiresSoon(site, now),
-			Verified: site.Verified, LastSent: site.LastSent, LastReceived: site.LastReceived, Rights: site.Rights,
-			Condition: conditionOf(site.Condition()), token: site.Token, sends: site.Sends, spools: site.Spools,
-			Work: workloadOf(site.Spools...),
+			ID:           site.NodeID,
+			Name:         site.Name,
+			Version:      site.Version,
+			LastContact:  site.LastContact,
+			Silent:       site.Silent,
+			Reported:     site.Reported,
+			Address:      site.Address,
+			Server:       site.Server,
+			Files:        site.Backlog,
+			Dead:         site.Dead,
+			Collectors:   site.Collectors,
+			Retained:     site.Retained,
+			TokenExpires: site.TokenExpires,
+			TokenSoon:    expiresSoon(site, now),
+			Verified:     site.Verified,
+			LastSent:     site.LastSent,
+			LastReceived: site.LastReceived,
+			Rights:       site.Rights,
+			Condition:    conditionOf(site.Condition()),
+			token:        site.Token,
+			sends:        site.Sends,
+			spools:       site.Spools,
+			Work:         workloadOf(site.Spools...),
 		}
 		row.setClusters(site, slices.Compact(collects[site.NodeID]))
 		row.Revoked = site.Revoked

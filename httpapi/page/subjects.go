@@ -25,8 +25,14 @@ type subjects struct {
 
 func newSubjects(s *survey, listed []listedProblem) subjects {
 	x := subjects{
-		survey: s, siteByName: map[string]*SiteRow{}, clusterByName: map[string]*ClusterRow{}, queueByName: map[string]*QueueRow{},
-		absentNodes: map[string]bool{}, downClusters: map[string]bool{}, listedQueues: map[string]bool{}, pausedNodes: map[string]bool{},
+		survey:        s,
+		siteByName:    map[string]*SiteRow{},
+		clusterByName: map[string]*ClusterRow{},
+		queueByName:   map[string]*QueueRow{},
+		absentNodes:   map[string]bool{},
+		downClusters:  map[string]bool{},
+		listedQueues:  map[string]bool{},
+		pausedNodes:   map[string]bool{},
 	}
 	for i, site := range s.sites {
 		x.siteByName[site.Name] = &s.sites[i]

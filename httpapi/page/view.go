@@ -48,8 +48,14 @@ type Summary struct {
 
 func (s *survey) view(f filter) View {
 	return View{
-		Time: s.at.UTC(), Node: s.nodes[0].Name, Static: s.isStatic(), Site: s.isSite(),
-		Summary: s.summary(), Problems: paginate(s.problems, 0), Flow: newFlow(s.lanes, f), Chart: s.chart,
+		Time:     s.at.UTC(),
+		Node:     s.nodes[0].Name,
+		Static:   s.isStatic(),
+		Site:     s.isSite(),
+		Summary:  s.summary(),
+		Problems: paginate(s.problems, 0),
+		Flow:     newFlow(s.lanes, f),
+		Chart:    s.chart,
 	}
 }
 

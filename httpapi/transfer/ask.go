@@ -34,7 +34,11 @@ const (
 
 // stateCodes lists the processing states by their numbers in a response. No state has the number 0.
 var stateCodes = []spool.ProcessingState{
-	1: spool.ProcessingUnknown, 2: spool.ProcessingPending, 3: spool.ProcessingFailed, 4: spool.ProcessingDiscarded, 5: spool.ProcessingDone,
+	1: spool.ProcessingUnknown,
+	2: spool.ProcessingPending,
+	3: spool.ProcessingFailed,
+	4: spool.ProcessingDiscarded,
+	5: spool.ProcessingDone,
 }
 
 // workerStateCodes continues stateCodes for the response to a worker's action.

@@ -95,7 +95,11 @@ type Client struct {
 // NewClient returns a client without connecting.
 func NewClient(cfg ClientConfig) *Client {
 	transport := httpapi.DialConfig{
-		Access: cfg.Access, Timeout: dialTimeout, Stall: stallTimeout, MaxIdle: cmp.Or(cfg.MaxIdle, 30), Expect: continueTimeout,
+		Access:  cfg.Access,
+		Timeout: dialTimeout,
+		Stall:   stallTimeout,
+		MaxIdle: cmp.Or(cfg.MaxIdle, 30),
+		Expect:  continueTimeout,
 	}
 	known := &peers{from: cfg.Access.From, mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
 	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, peers: known, tallies: cfg.Tallies, pooled: known.transport(transport)}
@@ -278,8 +282,13 @@ func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.
 		}
 	}
 	req := &http.Request{
-		Method: method, URL: u, Host: to.Address, Header: make(http.Header, 12),
-		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, // otherwise the transport ignores Expect
+		Method:     method,
+		URL:        u,
+		Host:       to.Address,
+		Header:     make(http.Header, 12),
+		Proto:      "HTTP/1.1",
+		ProtoMajor: 1,
+		ProtoMinor: 1, // otherwise the transport ignores Expect
 	}
 	req.Header.Set("User-Agent", "bucket-relay")
 	c.access.Authorize(req)

@@ -18,14 +18,18 @@ import (
 // ErrLegacyNotAcknowledged is the error of a query that the Node.js runtime has rejected, at an address
 // that may belong to bucket-relay for Node.js. A proxy that runs on Node.js responds in the same way.
 var ErrLegacyNotAcknowledged = &link.Error{
-	Outcome: link.Refused, Code: link.CodeNotAcknowledged, Detail: "the Node.js collector does not acknowledge processed files",
+	Outcome: link.Refused,
+	Code:    link.CodeNotAcknowledged,
+	Detail:  "the Node.js collector does not acknowledge processed files",
 }
 
 // QueryBlocked returns the error of a query that a server other than a collector has rejected with status.
 func QueryBlocked(status int) *link.Error {
 	return &link.Error{
-		Outcome: link.Refused, Status: status, Code: link.CodeQueryBlocked,
-		Detail: fmt.Sprintf("a proxy or another server rejects the method %s with HTTP %d; allow that method there, or use a TCP proxy", methodAsk, status),
+		Outcome: link.Refused,
+		Status:  status,
+		Code:    link.CodeQueryBlocked,
+		Detail:  fmt.Sprintf("a proxy or another server rejects the method %s with HTTP %d; allow that method there, or use a TCP proxy", methodAsk, status),
 	}
 }
 

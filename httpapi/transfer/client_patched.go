@@ -31,8 +31,12 @@ func (c *Client) putPatched(ctx context.Context, to link.Endpoint, o link.Offer,
 	}
 	size, work := o.Patch.Size-start, o.Patch.BaseSize+o.Size
 	x := &exchange{
-		body: io.NewSectionReader(o.Body, start, size), size: size, timeout: receiptTimeout(work),
-		access: c.access, peer: c.peers.get(to.Address), mayResume: true,
+		body:      io.NewSectionReader(o.Body, start, size),
+		size:      size,
+		timeout:   receiptTimeout(work),
+		access:    c.access,
+		peer:      c.peers.get(to.Address),
+		mayResume: true,
 	}
 	if paced, ok := o.Body.(link.PacedBody); ok {
 		x.maxRead = paced.MaxRead()

@@ -140,8 +140,11 @@ func NewCollector(cfg CollectorConfig) *Collector {
 		slots = min(slots, max(1, cfg.MaxOpenFiles/4))
 	}
 	return &Collector{
-		cfg: cfg, origin: http.NewCrossOriginProtection(),
-		slots: make(chan struct{}, slots), large: make(chan struct{}, maxLarge), warned: map[string]time.Time{},
+		cfg:    cfg,
+		origin: http.NewCrossOriginProtection(),
+		slots:  make(chan struct{}, slots),
+		large:  make(chan struct{}, maxLarge),
+		warned: map[string]time.Time{},
 	}
 }
 
@@ -402,8 +405,16 @@ const unwritablePause = 24 * time.Hour
 
 // routineCodes holds the codes of rejections that need no operator action.
 var routineCodes = map[string]bool{
-	"bad-header": true, "under-way": true, "too-slow": true, "short-body": true, "unknown-upload": true, "method": true,
-	httpapi.CodeOffset: true, link.CodeBehind: true, link.CodePatchRejected: true, link.CodeAtLimit: true,
+	"bad-header":           true,
+	"under-way":            true,
+	"too-slow":             true,
+	"short-body":           true,
+	"unknown-upload":       true,
+	"method":               true,
+	httpapi.CodeOffset:     true,
+	link.CodeBehind:        true,
+	link.CodePatchRejected: true,
+	link.CodeAtLimit:       true,
 }
 
 // logRejection logs a rejection. It logs a warning if an operator may have to act, at most once per

@@ -72,7 +72,13 @@ func decodeCompactResults(r io.Reader, offers []link.Offer) ([]spool.Result, err
 		}
 		list.add(o.Key, o.Size, o.Digest)
 		results[i].Receipt = spool.Receipt{
-			ID: o.Key, Name: o.Name, PublishedAs: o.Name, Size: o.Size, SHA256: *o.Digest, Collector: s.Collector, Durability: s.Durability,
+			ID:          o.Key,
+			Name:        o.Name,
+			PublishedAs: o.Name,
+			Size:        o.Size,
+			SHA256:      *o.Digest,
+			Collector:   s.Collector,
+			Durability:  s.Durability,
 		}
 	}
 	if len(listed) > 0 || list.sum() != s.SHA256 {

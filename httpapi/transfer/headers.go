@@ -157,16 +157,24 @@ var errMalformed = errors.New("malformed value")
 
 // headerFormats describes the expected format of each header. The description replaces errMalformed in messages.
 var headerFormats = map[string]string{
-	headerTally:  "<outbox id>=<rollbacks>.<files>",
-	headerKey:    `1 to 128 printable characters in quotes, such as "order-4711"`,
-	headerIDSeed: "32 lower-case hexadecimal digits, or an id from an outbox",
-	headerAfter:  "an idempotency key in quotes",
-	headerDigest: "sha-256=:…:, with the base64 of the 32 bytes between the colons",
-	headerBase:   "the format of " + headerDigest, headerBaseProof: "the format of " + headerDigest,
-	headerMTime: "a time like 2026-07-01T12:00:00Z", headerSettled: "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
-	headerPosition:      "two hexadecimal numbers with a dot between them",
-	headerDigestFollows: "?1 or ?0", headerPossibleDuplicate: "?1 or ?0", headerComplete: "?1 or ?0", headerExecutable: "?1 or ?0", headerWins: "?1 or ?0",
-	headerOffset: "a number of bytes", headerLength: "a number of bytes", "Content-Length": "a number of bytes",
+	headerTally:             "<outbox id>=<rollbacks>.<files>",
+	headerKey:               `1 to 128 printable characters in quotes, such as "order-4711"`,
+	headerIDSeed:            "32 lower-case hexadecimal digits, or an id from an outbox",
+	headerAfter:             "an idempotency key in quotes",
+	headerDigest:            "sha-256=:…:, with the base64 of the 32 bytes between the colons",
+	headerBase:              "the format of " + headerDigest,
+	headerBaseProof:         "the format of " + headerDigest,
+	headerMTime:             "a time like 2026-07-01T12:00:00Z",
+	headerSettled:           "a comma-separated list of <epoch>=<sequence number>, with 16 hex digits and hex without leading zeros",
+	headerPosition:          "two hexadecimal numbers with a dot between them",
+	headerDigestFollows:     "?1 or ?0",
+	headerPossibleDuplicate: "?1 or ?0",
+	headerComplete:          "?1 or ?0",
+	headerExecutable:        "?1 or ?0",
+	headerWins:              "?1 or ?0",
+	headerOffset:            "a number of bytes",
+	headerLength:            "a number of bytes",
+	"Content-Length":        "a number of bytes",
 }
 
 // read parses a header if it is present. The lines of a list header are joined (RFC 9110, 5.3). Any

@@ -116,7 +116,13 @@ func outcomeOf(p *httpapi.Problem, sent bool) link.Outcome {
 // errorFromProblem returns the error for an unsuccessful response.
 func errorFromProblem(p *httpapi.Problem, sent bool) *link.Error {
 	e := &link.Error{
-		Outcome: outcomeOf(p, sent), Status: p.Status, Code: p.Code, Detail: p.Detail, Obstacle: p.Obstacle, RetryAfter: p.RetryAfter, Err: p,
+		Outcome:    outcomeOf(p, sent),
+		Status:     p.Status,
+		Code:       p.Code,
+		Detail:     p.Detail,
+		Obstacle:   p.Obstacle,
+		RetryAfter: p.RetryAfter,
+		Err:        p,
 	}
 	if e.Detail == "" {
 		e.Detail = p.Title

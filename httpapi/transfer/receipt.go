@@ -21,8 +21,10 @@ func checkReceipt(r spool.Receipt, o link.Offer) error {
 	}
 	if r.Settled {
 		return &link.Error{
-			Outcome: link.Settled, Status: statusOf(r), Code: link.CodeSettled,
-			Detail: "another copy of the outbox has closed this file id, so the collector cannot tell whether it has received the file",
+			Outcome: link.Settled,
+			Status:  statusOf(r),
+			Code:    link.CodeSettled,
+			Detail:  "another copy of the outbox has closed this file id, so the collector cannot tell whether it has received the file",
 		}
 	}
 	return nil

@@ -97,9 +97,14 @@ type clientFile struct {
 func openClientCredentials(c Config) (*clientCredentials, error) {
 	path := filepath.Join(c.DataDir, datadir.ClientFile)
 	cc := &clientCredentials{
-		Identity: new(keyring.Identity), backlog: c.Identity.Backlog(), file: datadir.NewSecretFile(path), log: c.Logger.With("component", "security"),
-		tokenFile: datadir.NewSecretFile(filepath.Join(c.DataDir, config.RenewedTokenFile)),
-		token:     string(c.Settings.Security.Token), tokenChanged: make(chan struct{}, 1), renewErr: errors.New("no server has responded yet"),
+		Identity:     new(keyring.Identity),
+		backlog:      c.Identity.Backlog(),
+		file:         datadir.NewSecretFile(path),
+		log:          c.Logger.With("component", "security"),
+		tokenFile:    datadir.NewSecretFile(filepath.Join(c.DataDir, config.RenewedTokenFile)),
+		token:        string(c.Settings.Security.Token),
+		tokenChanged: make(chan struct{}, 1),
+		renewErr:     errors.New("no server has responded yet"),
 	}
 	cc.setFallback(string(c.Settings.Security.TokenInFile))
 	if err := cc.loadOrCreate(path); err != nil {

@@ -97,7 +97,12 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		return out, nil
 	}
 	token, err := in.Tokens.NewToken(r.Context(), httpapi.TokenRequest{
-		Scopes: scopes, Valid: invitedLifetime, Site: req.Name, Renew: true, Options: req.Options, SendOptions: req.SendOptions,
+		Scopes:      scopes,
+		Valid:       invitedLifetime,
+		Site:        req.Name,
+		Renew:       true,
+		Options:     req.Options,
+		SendOptions: req.SendOptions,
 	})
 	if err != nil {
 		return out, err
@@ -108,8 +113,13 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		out.Structures = out.Structures.Render(r.Renderer(), out.Warnings)
 	}
 	inv := siteInvitation{
-		Name: req.Name, Servers: out.Servers, Send: directoriesFor(req.Send), Collect: directoriesFor(req.Collect),
-		Token: token.Text, NetworkID: in.Network.ID(), Options: req.Options,
+		Name:      req.Name,
+		Servers:   out.Servers,
+		Send:      directoriesFor(req.Send),
+		Collect:   directoriesFor(req.Collect),
+		Token:     token.Text,
+		NetworkID: in.Network.ID(),
+		Options:   req.Options,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
 	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(scopes, inv.Options), raw), token.ID

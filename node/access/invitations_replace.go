@@ -34,9 +34,14 @@ func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.Invitation
 		return out, nil
 	}
 	inv := siteInvitation{
-		Name: done.Old.Name, Servers: out.Servers, Token: done.Token.Text, NetworkID: in.Network.ID(),
-		Send: directoriesIn(done.Request.Scopes, keyring.ScopeSend), Collect: directoriesIn(done.Request.Scopes, keyring.ScopeCollect),
-		Options: done.Request.Options, Subdirectories: done.Request.Subdirectories,
+		Name:           done.Old.Name,
+		Servers:        out.Servers,
+		Token:          done.Token.Text,
+		NetworkID:      in.Network.ID(),
+		Send:           directoriesIn(done.Request.Scopes, keyring.ScopeSend),
+		Collect:        directoriesIn(done.Request.Scopes, keyring.ScopeCollect),
+		Options:        done.Request.Options,
+		Subdirectories: done.Request.Subdirectories,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
 	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(done.Request.Scopes, inv.Options), raw), done.Token.ID

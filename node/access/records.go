@@ -150,8 +150,15 @@ func tokensOf(v fsm.View) (out httpapi.TokenList) {
 		grant, _ := v.Table.Grant(t.ID)
 		t = v.Table.WithGrant(t, time.Now().Truncate(time.Second))
 		out.Tokens = append(out.Tokens, httpapi.Token{
-			ID: t.ID, Scopes: t.Scopes, Made: time.UnixMilli(t.MadeMS).UTC(), Expires: time.UnixMilli(t.ExpiresMS).UTC(), By: t.By, Revoked: t.Revoked,
-			Collectors: collectors[t.ID], Site: grant.Site, Renews: grant.Renews() && !t.Revoked,
+			ID:         t.ID,
+			Scopes:     t.Scopes,
+			Made:       time.UnixMilli(t.MadeMS).UTC(),
+			Expires:    time.UnixMilli(t.ExpiresMS).UTC(),
+			By:         t.By,
+			Revoked:    t.Revoked,
+			Collectors: collectors[t.ID],
+			Site:       grant.Site,
+			Renews:     grant.Renews() && !t.Revoked,
 		})
 	}
 	return out

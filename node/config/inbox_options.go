@@ -35,10 +35,14 @@ func InboxOptions() []InboxOption {
 		{Name: OptionReplace, Setting: "on_conflict: replace", Off: "suffix", apply: func(c *Collector) { c.OnConflict = "replace" }},
 		{Name: OptionBySender, Setting: "by_sender: true", Off: "false", apply: func(c *Collector) { c.BySender = true }},
 		{Name: OptionProcessed, Setting: "acknowledge: processed", Off: "published", apply: func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
-		{Name: OptionWorker, Setting: "worker: true", apply: func(c *Collector) {
-			c.Worker = true
-			c.Acknowledge = AcknowledgeProcessed
-		}},
+		{
+			Name:    OptionWorker,
+			Setting: "worker: true",
+			apply: func(c *Collector) {
+				c.Worker = true
+				c.Acknowledge = AcknowledgeProcessed
+			},
+		},
 	}
 }
 

@@ -64,8 +64,11 @@ type Network struct {
 
 func defaultNetwork() Network {
 	return Network{
-		Heartbeat: 10 * time.Second, PortStart: fsm.DefaultPortStart,
-		RaftMultiplier: 1, MaxVoters: 5, DeadAfter: 72 * time.Hour,
+		Heartbeat:      10 * time.Second,
+		PortStart:      fsm.DefaultPortStart,
+		RaftMultiplier: 1,
+		MaxVoters:      5,
+		DeadAfter:      72 * time.Hour,
 	}
 }
 

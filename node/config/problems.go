@@ -95,8 +95,11 @@ func onLine(at Position) string {
 // add appends a problem at a position.
 func (ps *Problems) add(at Position, remedy, format string, args ...any) {
 	*ps = append(*ps, Problem{
-		File: at.file, Line: max(at.line, 0), Col: max(at.col, 0),
-		Message: escapeControls(fmt.Sprintf(format, args...)), Remedy: escapeControls(remedy),
+		File:    at.file,
+		Line:    max(at.line, 0),
+		Col:     max(at.col, 0),
+		Message: escapeControls(fmt.Sprintf(format, args...)),
+		Remedy:  escapeControls(remedy),
 	})
 }
 

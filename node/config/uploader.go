@@ -117,9 +117,16 @@ const minRate = 1000
 // Selection returns the settings that decide which entries are sent.
 func (u Uploader) Selection() intake.Selection {
 	return intake.Selection{
-		Subdirectories: u.Subdirectories, Tree: u.Tree, IsCopied: u.Copy != "", HasDoneFiles: u.Ready == string(intake.DoneFile),
-		Match: parsePatterns(u.Match), Exclude: parsePatterns(u.Exclude), ExcludeFrom: u.ExcludeFrom.rulesInForce(),
-		Filter: u.Filter, Ignore: u.Ignore, Final: u.FinalNames,
+		Subdirectories: u.Subdirectories,
+		Tree:           u.Tree,
+		IsCopied:       u.Copy != "",
+		HasDoneFiles:   u.Ready == string(intake.DoneFile),
+		Match:          parsePatterns(u.Match),
+		Exclude:        parsePatterns(u.Exclude),
+		ExcludeFrom:    u.ExcludeFrom.rulesInForce(),
+		Filter:         u.Filter,
+		Ignore:         u.Ignore,
+		Final:          u.FinalNames,
 	}
 }
 
@@ -150,7 +157,13 @@ const DefaultCronTime = "*/10 * * * * *"
 
 func defaultUploader() Uploader {
 	return Uploader{
-		CronTime: DefaultCronTime, Watch: true, MaxConn: 30, Ready: "auto", Settle: defaultSettle, Window: 4096, Compress: "auto",
+		CronTime:         DefaultCronTime,
+		Watch:            true,
+		MaxConn:          30,
+		Ready:            "auto",
+		Settle:           defaultSettle,
+		Window:           4096,
+		Compress:         "auto",
 		PreviousVersions: 4 << 30,
 	}
 }

@@ -93,8 +93,14 @@ func Open(cfg Config) (*Log, error) {
 		boot = cfg.bootID()
 	}
 	l := &Log{
-		files: files, keep: cfg.Keep, running: runningPrefix + boot, log: cfg.Logger, observe: cfg.Observe,
-		batches: make(chan batch, maxBatches), finding: make(chan struct{}, 1), stopped: make(chan struct{}),
+		files:   files,
+		keep:    cfg.Keep,
+		running: runningPrefix + boot,
+		log:     cfg.Logger,
+		observe: cfg.Observe,
+		batches: make(chan batch, maxBatches),
+		finding: make(chan struct{}, 1),
+		stopped: make(chan struct{}),
 	}
 	if files.count() == 0 {
 		l.isFirst.Store(cfg.FirstStart)

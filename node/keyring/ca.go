@@ -55,9 +55,13 @@ func caName(id KeyID) string { return caPrefix + id.String() }
 
 func caTemplate(id KeyID, public *ecdsa.PublicKey) *x509.Certificate {
 	return &x509.Certificate{
-		Subject: pkix.Name{CommonName: caName(id)}, SubjectKeyId: subjectKeyID(public),
-		NotBefore: validFrom, NotAfter: validUntil,
-		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+		Subject:               pkix.Name{CommonName: caName(id)},
+		SubjectKeyId:          subjectKeyID(public),
+		NotBefore:             validFrom,
+		NotAfter:              validUntil,
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
 	}
 }
 
@@ -123,9 +127,14 @@ func (r *Ring) sign(l leaf, public *ecdsa.PublicKey) [][]byte {
 	first := r.keys[0].ca
 	l.subject.CommonName = "bucket-relay"
 	cert := mustSign(&x509.Certificate{
-		Subject: l.subject, DNSNames: l.names, IPAddresses: l.addresses,
-		NotBefore: l.from, NotAfter: l.until, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+		Subject:               l.subject,
+		DNSNames:              l.names,
+		IPAddresses:           l.addresses,
+		NotBefore:             l.from,
+		NotAfter:              l.until,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, first.cert, public, first.key)
 	return append([][]byte{cert.Raw}, r.chain()...)
 }

@@ -137,7 +137,9 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 	}
 	c := Credentials{Certificate: r.upTo(t.Key).sign(leaf{
 		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}, Locality: strings.Fields(t.NameOf(clientID(public)))},
-		names:   []string{clientID(public) + clientName}, from: validFrom, until: until,
+		names:   []string{clientID(public) + clientName},
+		from:    validFrom,
+		until:   until,
 	}, key)}
 	for _, m := range r.keys {
 		c.Keys = append(c.Keys, PublicKey{m.id.String(), publicBytes(&m.ca.key.PublicKey), m.tokens.Public().(ed25519.PublicKey)})
@@ -154,8 +156,10 @@ func Granted(conn *tls.ConnectionState, now time.Time) (Token, error) {
 		return Token{}, ErrTokenExpired
 	}
 	return Token{
-		ID: tokenOf(cert), Scopes: strings.Fields(strings.Join(cert.Subject.OrganizationalUnit, " ")), Expires: cert.NotAfter,
-		Holder: strings.Join(cert.Subject.Locality, " "),
+		ID:      tokenOf(cert),
+		Scopes:  strings.Fields(strings.Join(cert.Subject.OrganizationalUnit, " ")),
+		Expires: cert.NotAfter,
+		Holder:  strings.Join(cert.Subject.Locality, " "),
 	}, nil
 }
 

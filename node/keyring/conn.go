@@ -72,7 +72,11 @@ func (i *Identity) config(conn *peekedConn, members bool) *tls.Config {
 // session tickets, because a resumed session could outlive the network key that authenticated it.
 func (s *state) forMembers(auth tls.ClientAuthType, now func() time.Time) *tls.Config {
 	c := &tls.Config{
-		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, ClientCAs: s.roots, ClientAuth: auth, Time: now,
+		MinVersion:             tls.VersionTLS13,
+		SessionTicketsDisabled: true,
+		ClientCAs:              s.roots,
+		ClientAuth:             auth,
+		Time:                   now,
 	}
 	if s.own != nil {
 		c.Certificates = []tls.Certificate{*s.own}

@@ -74,7 +74,8 @@ func (i *Identity) client(conn net.Conn, serverName, name string) *tlsConn {
 	s := i.state.Load()
 	dialed := &tlsConn{ownToken: s.ownToken()}
 	config := &tls.Config{
-		MinVersion: tls.VersionTLS13, ServerName: serverName,
+		MinVersion: tls.VersionTLS13,
+		ServerName: serverName,
 		// crypto/tls can only verify the name that it sends. VerifyConnection takes its place.
 		InsecureSkipVerify: true,
 		VerifyConnection: func(peer tls.ConnectionState) (err error) {

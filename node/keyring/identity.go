@@ -55,8 +55,12 @@ func NewMember(ring *Ring, hosts Hosts) *Identity {
 func (i *Identity) Use(ring *Ring) {
 	roots := ring.roots()
 	i.state.Store(&state{
-		ring: ring, roots: roots, members: roots, keys: ring.IDs(), tokens: ring.tokenKeys(),
-		own: ring.issue(leaf{names: []string{memberName}, from: validFrom, until: validUntil}),
+		ring:    ring,
+		roots:   roots,
+		members: roots,
+		keys:    ring.IDs(),
+		tokens:  ring.tokenKeys(),
+		own:     ring.issue(leaf{names: []string{memberName}, from: validFrom, until: validUntil}),
 	})
 }
 

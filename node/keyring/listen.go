@@ -41,8 +41,12 @@ type incoming struct {
 // rejected connection before it is closed.
 func (i *Identity) Listen(ln net.Listener, members bool, plain func() bool, refused func(net.Conn, error)) *Listener {
 	l := &Listener{
-		Listener: ln, onReject: refused, accepted: make(chan incoming), done: make(chan struct{}), pending: make(map[net.Conn]string),
-		accept: func(conn net.Conn) (net.Conn, error) { return i.Accept(conn, members, plain()) },
+		Listener: ln,
+		onReject: refused,
+		accepted: make(chan incoming),
+		done:     make(chan struct{}),
+		pending:  make(map[net.Conn]string),
+		accept:   func(conn net.Conn) (net.Conn, error) { return i.Accept(conn, members, plain()) },
 	}
 	l.loops.Go(l.acceptLoop)
 	return l

@@ -45,8 +45,12 @@ func NewRing(keys ...Key) *Ring {
 			panic("keyring: " + err.Error()) // only for an encryption key of the wrong length
 		}
 		r.keys = append(r.keys, ringKey{
-			id: k.ID(), created: k.created, packets: packets, ca: newAuthority(k),
-			tokens: ed25519.NewKeyFromSeed(k.derive("token", ed25519.SeedSize)), approvals: k.derive("approval", 32),
+			id:        k.ID(),
+			created:   k.created,
+			packets:   packets,
+			ca:        newAuthority(k),
+			tokens:    ed25519.NewKeyFromSeed(k.derive("token", ed25519.SeedSize)),
+			approvals: k.derive("approval", 32),
 		})
 	}
 	return r

@@ -112,11 +112,18 @@ func (r *Ring) Sign(t *Token, with KeyID) string {
 func (r *Ring) SignAgain(t Token, with KeyID) string {
 	m := r.signer(with)
 	unsigned := jwt.NewWithClaims(jwt.SigningMethodEdDSA, payload{
-		Scope:    strings.Join(t.Scopes, " "),
-		CA:       base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
-		Revision: t.Revision, Renews: t.Renews, Options: t.Options, Subdirectories: t.Subdirectories, SendOptions: t.SendOptions,
+		Scope:          strings.Join(t.Scopes, " "),
+		CA:             base64.RawURLEncoding.EncodeToString(publicBytes(&m.ca.key.PublicKey)),
+		Revision:       t.Revision,
+		Renews:         t.Renews,
+		Options:        t.Options,
+		Subdirectories: t.Subdirectories,
+		SendOptions:    t.SendOptions,
 		RegisteredClaims: jwt.RegisteredClaims{
-			ID: t.ID, Subject: t.Holder, IssuedAt: jwt.NewNumericDate(t.Made), ExpiresAt: jwt.NewNumericDate(t.Expires),
+			ID:        t.ID,
+			Subject:   t.Holder,
+			IssuedAt:  jwt.NewNumericDate(t.Made),
+			ExpiresAt: jwt.NewNumericDate(t.Expires),
 		},
 	})
 	unsigned.Header["kid"] = m.id.String()

@@ -141,8 +141,11 @@ func (c census) advise(a absence) advice {
 }
 
 func (c census) adviseStopped(a absence) advice {
-	adv := advice{summary: "down or unreachable", remedy: message.Format("start %s, or check the network path to it; if it is "+
-		"permanently lost, start a node with its name, its inbox paths, network.join and an empty data_dir", a.subject())}
+	adv := advice{
+		summary: "down or unreachable",
+		remedy: message.Format("start %s, or check the network path to it; if it is "+
+			"permanently lost, start a node with its name, its inbox paths, network.join and an empty data_dir", a.subject()),
+	}
 	if a.isUnnamed { // this node cannot recognize a successor, and may be one itself
 		adv.remedy = message.Format("start %s, or check the network path to it; if it runs or is permanently lost, run %s on a voter and follow its remedy",
 			a.subject(), message.Run("status").Mention())

@@ -23,8 +23,15 @@ func (m *Member) PutCollector(ctx context.Context, cluster, id string, reg httpa
 	}
 	reg.Token = m.presentedToken(ctx, reg)
 	body := fsm.CollectorPut{
-		ID: fsm.CollectorID(id), Cluster: fsm.ClusterName(cluster), Node: reg.Node, Address: reg.Address, Port: reg.Port,
-		SkipPorts: reg.SkipPorts, PortStart: reg.PortStart, External: reg.External, Token: reg.Token,
+		ID:        fsm.CollectorID(id),
+		Cluster:   fsm.ClusterName(cluster),
+		Node:      reg.Node,
+		Address:   reg.Address,
+		Port:      reg.Port,
+		SkipPorts: reg.SkipPorts,
+		PortStart: reg.PortStart,
+		External:  reg.External,
+		Token:     reg.Token,
 	}
 	if reg.External {
 		every, err := time.ParseDuration(reg.Heartbeat)

@@ -79,7 +79,8 @@ func (c *client) close() {
 // rosterLoop saves and tests the addresses of the site's servers until ctx ends.
 func (c *client) rosterLoop(ctx context.Context) {
 	c.roster.Loop(ctx, site.RosterLoop{
-		Path: filepath.Join(c.cfg.DataDir, datadir.ServersFile), NetworkID: func() string { return c.id.Get().NetworkID },
+		Path:      filepath.Join(c.cfg.DataDir, datadir.ServersFile),
+		NetworkID: func() string { return c.id.Get().NetworkID },
 		Test: func(ctx context.Context, addr string) (string, error) {
 			server, err := httpapi.NewPeerClient(c.clients.access, addr)
 			if err != nil {

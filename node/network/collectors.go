@@ -127,9 +127,19 @@ func (cs *Collectors) Abandoned() (all []AbandonedCollector) {
 
 func (cs *Collectors) newRegistrar(c config.Collector) *registrar {
 	r := &registrar{
-		cfg: c, address: cs.cfg.Reach(c), name: cs.cfg.Name, nodeID: cs.id.Get().NodeID, network: cs.registry(), tables: cs.tables, assignments: cs.assignments,
-		log: cs.log.With("component", "registrar", "cluster", c.Cluster), open: cs.host.OpenCollector, beats: cs.beats, resumed: cs.resumed,
-		onSuccession: cs.onSuccession, failure: lastFailure{remedies: cs.cfg.TokenRemedies(), cluster: c.Cluster},
+		cfg:          c,
+		address:      cs.cfg.Reach(c),
+		name:         cs.cfg.Name,
+		nodeID:       cs.id.Get().NodeID,
+		network:      cs.registry(),
+		tables:       cs.tables,
+		assignments:  cs.assignments,
+		log:          cs.log.With("component", "registrar", "cluster", c.Cluster),
+		open:         cs.host.OpenCollector,
+		beats:        cs.beats,
+		resumed:      cs.resumed,
+		onSuccession: cs.onSuccession,
+		failure:      lastFailure{remedies: cs.cfg.TokenRemedies(), cluster: c.Cluster},
 	}
 	if _, client := cs.network.parts(); client != nil {
 		r.inheritance = client.inheritance

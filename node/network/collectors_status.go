@@ -37,7 +37,10 @@ func (cs *Collectors) Registrations() []Registration {
 			c = spool.Waiting(spool.CodeUnregistered, c.Reason, "")
 		}
 		out = append(out, Registration{
-			ID: r.stored().ID, Cluster: r.cfg.Cluster, Spool: r.cfg.Spool, Condition: spool.Worst(cs.conflictFault(r), c),
+			ID:        r.stored().ID,
+			Cluster:   r.cfg.Cluster,
+			Spool:     r.cfg.Spool,
+			Condition: spool.Worst(cs.conflictFault(r), c),
 		})
 	}
 	return out

@@ -27,8 +27,12 @@ func (n *Network) watchGenerations() {
 	log := n.log.With("component", "network")
 	n.generation = generation.NewState(n.id, func() fsm.Table { return n.tables.newest() }, n.generationChanged, log)
 	n.watcher = generation.NewWatcher(generation.Config{
-		State: n.generation, DataDir: n.cfg.DataDir, Member: &suspendable{Network: n}, Client: n.clients.get, Logger: log,
-		Render: n.cfg.Place().Text,
+		State:   n.generation,
+		DataDir: n.cfg.DataDir,
+		Member:  &suspendable{Network: n},
+		Client:  n.clients.get,
+		Logger:  log,
+		Render:  n.cfg.Place().Text,
 	})
 }
 

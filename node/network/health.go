@@ -56,8 +56,16 @@ func (m *Member) Members() httpapi.Members {
 // gossipMember returns what gossip knows about a member.
 func gossipMember(g membership.Member) *httpapi.Member {
 	return &httpapi.Member{
-		NodeID: g.NodeID, Name: g.Name, Address: g.Address, HTTP: g.HTTP(), Raft: g.Raft(), State: string(g.State),
-		Role: cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower), Generation: g.Incarnation, Keys: keyNames(g.Keys), Reason: g.Reason,
+		NodeID:     g.NodeID,
+		Name:       g.Name,
+		Address:    g.Address,
+		HTTP:       g.HTTP(),
+		Raft:       g.Raft(),
+		State:      string(g.State),
+		Role:       cmp.Or(httpapi.Role(g.Role), httpapi.RoleFollower),
+		Generation: g.Incarnation,
+		Keys:       keyNames(g.Keys),
+		Reason:     g.Reason,
 	}
 }
 
@@ -201,8 +209,11 @@ func (m *Member) health(raft consensus.Health) httpapi.Health {
 		of[s.ID] = s
 	}
 	out := httpapi.Health{
-		Healthy: true, Leader: m.cfg.Name, FailureTolerance: raft.FailureTolerance, Index: m.tables.index(),
-		Nodes: []httpapi.NodeHealth{},
+		Healthy:          true,
+		Leader:           m.cfg.Name,
+		FailureTolerance: raft.FailureTolerance,
+		Index:            m.tables.index(),
+		Nodes:            []httpapi.NodeHealth{},
 	}
 	left := m.left()
 	c := m.absences.census()
@@ -244,7 +255,13 @@ func (m *Member) health(raft consensus.Health) httpapi.Health {
 func nodeHealth(one httpapi.Member) httpapi.NodeHealth {
 	alive := one.State == string(membership.StateAlive) || one.State == string(membership.StateSuspect)
 	return httpapi.NodeHealth{
-		NodeID: one.NodeID, Name: one.Name, State: one.State, Alive: alive, Leader: one.Leader, Role: one.Role, Reason: one.Reason,
-		Voter: one.Role == httpapi.RoleVoter || one.Role == httpapi.RoleLeader,
+		NodeID: one.NodeID,
+		Name:   one.Name,
+		State:  one.State,
+		Alive:  alive,
+		Leader: one.Leader,
+		Role:   one.Role,
+		Reason: one.Reason,
+		Voter:  one.Role == httpapi.RoleVoter || one.Role == httpapi.RoleLeader,
 	}
 }

@@ -75,12 +75,25 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 	view := newMembershipView(voters.Member{ID: id.NodeID, Name: id.Name, Incarnation: id.Incarnation, Expect: s.expected(), Alive: true})
 	contested := new(contenders)
 	m.peer, err = consensus.Open(ctx, consensus.Config{
-		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID, Generation: s.generation,
-		Dir: filepath.Join(cfg.DataDir, datadir.RaftDir), Listen: cfg.Raft, Advertise: cfg.Advertised(cfg.Raft),
-		Expect: s.expected(), Multiplier: cfg.Network.RaftMultiplier, MaxVoters: cfg.Network.MaxVoters, DeadAfter: cfg.Network.DeadAfter,
-		Contested: contested.recorder(time.Now()),
-		SyncDelay: s.syncDelay, BeforeForeign: m.prepareForeignTable,
-		Members: view, Ask: s.clients.queryBootstrap, NewID: datadir.NewID, Network: raftNetwork{s.machine, s.guard}, Logger: log.With("component", "raft"),
+		NodeID:        id.NodeID,
+		Name:          id.Name,
+		NetworkID:     id.NetworkID,
+		Generation:    s.generation,
+		Dir:           filepath.Join(cfg.DataDir, datadir.RaftDir),
+		Listen:        cfg.Raft,
+		Advertise:     cfg.Advertised(cfg.Raft),
+		Expect:        s.expected(),
+		Multiplier:    cfg.Network.RaftMultiplier,
+		MaxVoters:     cfg.Network.MaxVoters,
+		DeadAfter:     cfg.Network.DeadAfter,
+		Contested:     contested.recorder(time.Now()),
+		SyncDelay:     s.syncDelay,
+		BeforeForeign: m.prepareForeignTable,
+		Members:       view,
+		Ask:           s.clients.queryBootstrap,
+		NewID:         datadir.NewID,
+		Network:       raftNetwork{s.machine, s.guard},
+		Logger:        log.With("component", "raft"),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("raft: %w", err)
@@ -114,13 +127,28 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 	id, st := m.id.Get(), m.peer.Status()
 	gossip := membership.Config{
 		Meta: membership.Meta{
-			NodeID: id.NodeID, NetworkID: id.NetworkID, NetworkGeneration: id.NetworkGeneration, Name: id.Name, Incarnation: id.Incarnation,
-			HTTPPort: httpPort, RaftPort: raftPort, Advertise: m.cfg.Advertise,
-			Expect: m.expected(), HasState: st.HasState, Role: membership.Role(st.Role), Level: commandLevel, Keys: m.guard.KeyNames(),
-			FoundingInboxes: m.foundingInboxes(),
+			NodeID:            id.NodeID,
+			NetworkID:         id.NetworkID,
+			NetworkGeneration: id.NetworkGeneration,
+			Name:              id.Name,
+			Incarnation:       id.Incarnation,
+			HTTPPort:          httpPort,
+			RaftPort:          raftPort,
+			Advertise:         m.cfg.Advertise,
+			Expect:            m.expected(),
+			HasState:          st.HasState,
+			Role:              membership.Role(st.Role),
+			Level:             commandLevel,
+			Keys:              m.guard.KeyNames(),
+			FoundingInboxes:   m.foundingInboxes(),
 		},
-		Listen: m.cfg.Gossip, Advertise: m.cfg.Advertised(m.cfg.Gossip), Seeds: m.cfg.Network.Join, Peers: m.peerHosts(), Logger: log,
-		NextIncarnation: m.id.NextIncarnation, Stack: m.machine.Stack(),
+		Listen:          m.cfg.Gossip,
+		Advertise:       m.cfg.Advertised(m.cfg.Gossip),
+		Seeds:           m.cfg.Network.Join,
+		Peers:           m.peerHosts(),
+		Logger:          log,
+		NextIncarnation: m.id.NextIncarnation,
+		Stack:           m.machine.Stack(),
 	}
 	if m.guard != nil {
 		gossip.Security = m.guard
@@ -156,12 +184,26 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 	m.orphans = fleet.NewOrphans(m.sites)
 	m.proposer = &proposer{peer: m.peer, tables: m.tables, sites: m.sites, log: m.log, contenders: contested}
 	m.legacy = &legacyRegistry{
-		peer: m.peer, proposer: m.proposer, machine: m.machine, heartbeat: settings.Heartbeat, log: m.log, offers: newPortOffers(),
+		peer:      m.peer,
+		proposer:  m.proposer,
+		machine:   m.machine,
+		heartbeat: settings.Heartbeat,
+		log:       m.log,
+		offers:    newPortOffers(),
 	}
 	m.absences = &absenceWatch{
-		dataDir: m.cfg.DataDir, policy: voters.Policy{MaxVoters: settings.MaxVoters, DeadAfter: settings.DeadAfter},
-		id: m.id, peer: m.peer, pool: m.pool, leaderName: m.leaderName, tables: m.tables, names: m.names,
-		generation: m.generation, watcher: m.watcher, clients: m.clients, log: m.log,
+		dataDir:    m.cfg.DataDir,
+		policy:     voters.Policy{MaxVoters: settings.MaxVoters, DeadAfter: settings.DeadAfter},
+		id:         m.id,
+		peer:       m.peer,
+		pool:       m.pool,
+		leaderName: m.leaderName,
+		tables:     m.tables,
+		names:      m.names,
+		generation: m.generation,
+		watcher:    m.watcher,
+		clients:    m.clients,
+		log:        m.log,
 	}
 	heartbeats := &heartbeatMonitor{peer: m.peer, sites: m.sites, tables: m.tables, machine: m.machine, heartbeat: settings.Heartbeat}
 	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
@@ -186,8 +228,16 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 // newTracker returns the member's records of sites. Raft and gossip must be open.
 func (m *Member) newTracker() *fleet.Tracker {
 	return fleet.NewTracker(fleet.TrackerConfig{
-		Name: m.cfg.Name, DataDir: m.cfg.DataDir, Identity: m.id, Raft: m.peer, Gossip: m.pool, Leader: m.leader, Table: m.tables.get,
-		NetworkID: m.networkID, Names: m.names, Place: m.cfg.Place(),
+		Name:      m.cfg.Name,
+		DataDir:   m.cfg.DataDir,
+		Identity:  m.id,
+		Raft:      m.peer,
+		Gossip:    m.pool,
+		Leader:    m.leader,
+		Table:     m.tables.get,
+		NetworkID: m.networkID,
+		Names:     m.names,
+		Place:     m.cfg.Place(),
 		Absent: func() map[fsm.CollectorID]time.Time {
 			absent, _ := m.tables.absentees()
 			return absent
@@ -199,7 +249,9 @@ func (m *Member) newTracker() *fleet.Tracker {
 			}
 			return c.ShareSites(httpapi.WithResponseTime(ctx, site.ResponseTime), records)
 		},
-		Addresses: m.addresses, OnAnnounce: m.tables.wake, Keys: func() []string { return keyNames(m.guard.KeyNames()) },
+		Addresses:  m.addresses,
+		OnAnnounce: m.tables.wake,
+		Keys:       func() []string { return keyNames(m.guard.KeyNames()) },
 		ShareAddresses: func(ctx context.Context, addr string, records []httpapi.AddressRecord) error {
 			c, err := m.clients.get(addr)
 			if err != nil {

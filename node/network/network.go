@@ -110,8 +110,15 @@ type Network struct {
 // static configuration. Nothing runs until Open is called.
 func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
 	n := &Network{deps: deps{
-		cfg: cfg, id: id, host: host, log: log, tables: newTableStore(cfg.Table), guard: guard, resumed: new(broadcast),
-		machine: access.From, clients: newClientPool(access),
+		cfg:     cfg,
+		id:      id,
+		host:    host,
+		log:     log,
+		tables:  newTableStore(cfg.Table),
+		guard:   guard,
+		resumed: new(broadcast),
+		machine: access.From,
+		clients: newClientPool(access),
 	}}
 	if cfg.Kind() == config.KindClient {
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)

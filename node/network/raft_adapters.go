@@ -71,9 +71,18 @@ func (v *membershipView) Changed() <-chan struct{} {
 
 func consensusMember(m membership.Member) voters.Member {
 	return voters.Member{
-		ID: m.NodeID, Name: m.Name, Raft: m.Raft(), HTTP: m.HTTP(), NetworkID: m.NetworkID, Incarnation: m.Incarnation,
-		Expect: m.Expect, HasState: m.HasState, Since: m.Since, Level: m.Level,
-		Alive: m.Reachable() && m.Intent == membership.IntentNone, Leaving: m.Intent == membership.IntentLeave,
+		ID:          m.NodeID,
+		Name:        m.Name,
+		Raft:        m.Raft(),
+		HTTP:        m.HTTP(),
+		NetworkID:   m.NetworkID,
+		Incarnation: m.Incarnation,
+		Expect:      m.Expect,
+		HasState:    m.HasState,
+		Since:       m.Since,
+		Level:       m.Level,
+		Alive:       m.Reachable() && m.Intent == membership.IntentNone,
+		Leaving:     m.Intent == membership.IntentLeave,
 	}
 }
 

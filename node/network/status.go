@@ -179,8 +179,14 @@ func (n *Network) AwaitingTable() spool.Condition {
 func (n *Network) Loopback() LoopbackCheck {
 	table, _ := n.tables.get()
 	return LoopbackCheck{
-		table: table, self: n.id.Get().NodeID, peers: sync.OnceValue(n.remotePeers), tunneled: n.cfg.Network.Tunnel,
-		network: n, contacts: sync.OnceValue(n.lastContacts), adoption: sync.OnceValue(n.awaitsAdoption), census: sync.OnceValue(n.census),
+		table:    table,
+		self:     n.id.Get().NodeID,
+		peers:    sync.OnceValue(n.remotePeers),
+		tunneled: n.cfg.Network.Tunnel,
+		network:  n,
+		contacts: sync.OnceValue(n.lastContacts),
+		adoption: sync.OnceValue(n.awaitsAdoption),
+		census:   sync.OnceValue(n.census),
 	}
 }
 
@@ -202,8 +208,15 @@ func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 	}
 	st := m.peer.Status()
 	out := httpapi.NetworkNumbers{
-		Members: map[string]int{}, Sites: m.sites.List(), FailureTolerance: -1, Leader: st.Role == consensus.RoleLeader, HasLeader: m.leaderName() != "",
-		TableIndex: m.tables.index(), Raft: st.Role.InRaft(), Applied: m.peer.FSM().View().Applied, Committed: st.Commit,
+		Members:          map[string]int{},
+		Sites:            m.sites.List(),
+		FailureTolerance: -1,
+		Leader:           st.Role == consensus.RoleLeader,
+		HasLeader:        m.leaderName() != "",
+		TableIndex:       m.tables.index(),
+		Raft:             st.Role.InRaft(),
+		Applied:          m.peer.FSM().View().Applied,
+		Committed:        st.Commit,
 	}
 	for _, one := range m.Members().Members {
 		out.Members[one.State]++

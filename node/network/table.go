@@ -99,8 +99,13 @@ func (n *Network) Register(ctx context.Context, o httpapi.LegacyRegistration) (o
 		return out, err
 	}
 	put := fsm.CollectorPut{
-		ID: fsm.CollectorID(o.ID), Cluster: fsm.ClusterName(o.Cluster), Address: o.Address, Port: o.Port,
-		PortStart: n.cfg.Network.PortStart, External: true, EveryMS: noBeat.Milliseconds(),
+		ID:        fsm.CollectorID(o.ID),
+		Cluster:   fsm.ClusterName(o.Cluster),
+		Address:   o.Address,
+		Port:      o.Port,
+		PortStart: n.cfg.Network.PortStart,
+		External:  true,
+		EveryMS:   noBeat.Milliseconds(),
 	}
 	if err := m.checkCluster(put); err != nil {
 		return out, err

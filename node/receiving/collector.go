@@ -69,19 +69,38 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		return nil, err
 	}
 	record := recorder{
-		history: in.cfg.History, collector: string(c.ID), queue: httpapi.QueueName(string(c.Cluster), string(c.ID)),
-		asksToRetain: c.Acknowledge == config.AcknowledgeProcessed, isWorker: c.Worker,
+		history:      in.cfg.History,
+		collector:    string(c.ID),
+		queue:        httpapi.QueueName(string(c.Cluster), string(c.ID)),
+		asksToRetain: c.Acknowledge == config.AcknowledgeProcessed,
+		isWorker:     c.Worker,
 	}
 	cfg := inbox.Config{
-		Dir: c.Spool, OnConflict: inbox.Conflict(c.OnConflict), Subdirectories: c.Subdirectories, Tree: c.Tree, BySender: c.BySender, Numbered: c.Numbered,
-		FileMode: c.FileMode, Group: c.FileGroup, MaxFileBytes: c.MaxFileBytes, ReserveBytes: c.ReserveBytes, Logger: log,
-		Published: in.publishedFunc(r, record), Recovered: record.recovered, TakenOver: record.takenOver, Removed: record.removed,
-		AcknowledgeProcessed: r.acknowledgesProcessed(), Journal: eachJournal, WasAway: in.wasAway(c), Monitor: &r.monitor,
-		Worker: c.Worker, Cluster: string(c.Cluster),
-		Discarded: record.discarded,
-		HasOutput: each.HasOutput,
-		Retries:   inbox.Retries{Find: each.FindRetry, Forget: each.ForgetRetries},
-		OpenDir:   in.openDir, // the inbox opens its path again before it publishes a file
+		Dir:                  c.Spool,
+		OnConflict:           inbox.Conflict(c.OnConflict),
+		Subdirectories:       c.Subdirectories,
+		Tree:                 c.Tree,
+		BySender:             c.BySender,
+		Numbered:             c.Numbered,
+		FileMode:             c.FileMode,
+		Group:                c.FileGroup,
+		MaxFileBytes:         c.MaxFileBytes,
+		ReserveBytes:         c.ReserveBytes,
+		Logger:               log,
+		Published:            in.publishedFunc(r, record),
+		Recovered:            record.recovered,
+		TakenOver:            record.takenOver,
+		Removed:              record.removed,
+		AcknowledgeProcessed: r.acknowledgesProcessed(),
+		Journal:              eachJournal,
+		WasAway:              in.wasAway(c),
+		Monitor:              &r.monitor,
+		Worker:               c.Worker,
+		Cluster:              string(c.Cluster),
+		Discarded:            record.discarded,
+		HasOutput:            each.HasOutput,
+		Retries:              inbox.Retries{Find: each.FindRetry, Forget: each.ForgetRetries},
+		OpenDir:              in.openDir, // the inbox opens its path again before it publishes a file
 		CheckPath: func(hasUnread bool) error {
 			return in.cfg.Mounts.CheckReplacement(c.Spool, inbox.LedgerIDAt, hasUnread)
 		},

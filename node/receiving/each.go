@@ -289,8 +289,15 @@ func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
 	aside.Select = func(id spool.ID, name string) bool { return selects(outbox.DeadEntry{ID: id, Name: name}) }
 	file := func(d each.Dead) httpapi.DeadFile {
 		return httpapi.DeadFile{
-			ID: d.ID.String(), Spool: name, Name: d.Name, Size: d.Size, Code: d.Code, Reason: d.Reason,
-			Attempts: d.Tries, At: d.At, Output: d.Output,
+			ID:       d.ID.String(),
+			Spool:    name,
+			Name:     d.Name,
+			Size:     d.Size,
+			Code:     d.Code,
+			Reason:   d.Reason,
+			Attempts: d.Tries,
+			At:       d.At,
+			Output:   d.Output,
 		}
 	}
 	matching := func(match func(httpapi.DeadFile) bool) func(each.Dead) bool {

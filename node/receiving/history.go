@@ -42,7 +42,14 @@ func (r recorder) withdrawn(all []inbox.Publication, reason string) {
 	events := r.eventsOf(all)
 	for i, e := range events {
 		events[i] = history.Event{
-			At: time.Now(), Kind: history.Withdrawn, Name: e.Name, As: e.As, ID: e.ID, Size: e.Size, Spool: e.Spool, Queue: e.Queue,
+			At:     time.Now(),
+			Kind:   history.Withdrawn,
+			Name:   e.Name,
+			As:     e.As,
+			ID:     e.ID,
+			Size:   e.Size,
+			Spool:  e.Spool,
+			Queue:  e.Queue,
 			Reason: reason,
 		}
 	}
@@ -62,9 +69,23 @@ func (r recorder) eventsOf(all []inbox.Publication) []history.Event {
 func (r recorder) eventOf(p inbox.Publication) history.Event {
 	from := p.Sender
 	e := history.Event{
-		At: p.At, Kind: history.Received, Name: p.Name, ID: p.ID, Size: p.Size, SHA: p.SHA256, Spool: r.collector, Queue: r.queue,
-		Verified: from.Proof == spool.ProofMember || from.Proof == spool.ProofToken, Peer: from.Node, Sender: from.Name, Token: from.Token,
-		Hops: p.Hops, PossibleDuplicate: p.PossibleDuplicate, MTime: history.Seconds(p.MTime), Superseded: p.Superseded, Winner: p.Winner,
+		At:                p.At,
+		Kind:              history.Received,
+		Name:              p.Name,
+		ID:                p.ID,
+		Size:              p.Size,
+		SHA:               p.SHA256,
+		Spool:             r.collector,
+		Queue:             r.queue,
+		Verified:          from.Proof == spool.ProofMember || from.Proof == spool.ProofToken,
+		Peer:              from.Node,
+		Sender:            from.Name,
+		Token:             from.Token,
+		Hops:              p.Hops,
+		PossibleDuplicate: p.PossibleDuplicate,
+		MTime:             history.Seconds(p.MTime),
+		Superseded:        p.Superseded,
+		Winner:            p.Winner,
 	}
 	if r.asksToRetain {
 		_, err := spool.ParseID(p.ID) // only an outbox retains files

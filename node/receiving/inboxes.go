@@ -105,8 +105,14 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 		return nil, err
 	}
 	return &Inboxes{
-		cfg: cfg, life: life, log: cfg.Logger, ledgers: ledgers, paths: paths, names: &senderNames{list: cfg.NodeNames, onMember: cfg.OnMemberName},
-		added: make(chan struct{}), unbound: map[string]error{},
+		cfg:     cfg,
+		life:    life,
+		log:     cfg.Logger,
+		ledgers: ledgers,
+		paths:   paths,
+		names:   &senderNames{list: cfg.NodeNames, onMember: cfg.OnMemberName},
+		added:   make(chan struct{}),
+		unbound: map[string]error{},
 	}, nil
 }
 
@@ -129,14 +135,28 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
 	}
 	var handler http.Handler = transfer.NewCollector(transfer.CollectorConfig{
-		ID: string(c.ID), Former: string(former), Cluster: string(c.Cluster), NodeID: in.cfg.NodeID, Network: in.cfg.NetworkID, MaxOpenFiles: disk.MaxOpenFiles(),
-		Inbox: r.endpoint, Subdirectories: c.Subdirectories, Tree: c.Tree, Authorize: r.recordingContact(in.cfg.Authorize),
-		Identify: in.senders.recording(in.cfg.Identify), NameSender: in.names.of, KeyScope: keyScope, Logger: log,
-		OnOtherNetwork: in.cfg.OnOtherNetwork, OpenBase: r.baseOpener(), OutboxID: r.outboxID, TakeOver: r.takeOver,
-		Worker:    r.worker,
-		IsClosing: r.isClosing.Load,
-		Jobs:      in.newJobs(r, log),
-		Pause:     func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
+		ID:             string(c.ID),
+		Former:         string(former),
+		Cluster:        string(c.Cluster),
+		NodeID:         in.cfg.NodeID,
+		Network:        in.cfg.NetworkID,
+		MaxOpenFiles:   disk.MaxOpenFiles(),
+		Inbox:          r.endpoint,
+		Subdirectories: c.Subdirectories,
+		Tree:           c.Tree,
+		Authorize:      r.recordingContact(in.cfg.Authorize),
+		Identify:       in.senders.recording(in.cfg.Identify),
+		NameSender:     in.names.of,
+		KeyScope:       keyScope,
+		Logger:         log,
+		OnOtherNetwork: in.cfg.OnOtherNetwork,
+		OpenBase:       r.baseOpener(),
+		OutboxID:       r.outboxID,
+		TakeOver:       r.takeOver,
+		Worker:         r.worker,
+		IsClosing:      r.isClosing.Load,
+		Jobs:           in.newJobs(r, log),
+		Pause:          func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
 	if inbox.Conflict(c.OnConflict) == inbox.ConflictReplace {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)

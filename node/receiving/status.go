@@ -34,8 +34,13 @@ func (in *Inboxes) Statuses() (all []Status) {
 	for _, r := range in.all() {
 		box := r.inbox.Load()
 		s := Status{
-			Collector: r.cfg, Address: r.server.Addr(), Stopped: r.stopReason(), Warnings: box.Warnings(),
-			Stats: box.Stats(), Each: *r.each.status.Load(), Unprotected: r.retention.unprotected(),
+			Collector:   r.cfg,
+			Address:     r.server.Addr(),
+			Stopped:     r.stopReason(),
+			Warnings:    box.Warnings(),
+			Stats:       box.Stats(),
+			Each:        *r.each.status.Load(),
+			Unprotected: r.retention.unprotected(),
 		}
 		s.Each = s.Each.withWork(s.Stats.Unread)
 		s.Each.isTracked = r.acknowledgesProcessed()

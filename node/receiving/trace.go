@@ -49,8 +49,14 @@ func (r *role) locate(ctx context.Context, open func(string) (disk.Dir, error), 
 	for name, e := range last {
 		if trace.FileExists(open, r.cfg.Spool, name) {
 			search.Add(explainUnread(httpapi.Step{
-				Step: httpapi.StepUnread, Now: true, At: trace.Time(e.At), Name: name, ID: e.ID, Spool: string(r.cfg.ID),
-				Queue: queue, Remedy: remedy,
+				Step:   httpapi.StepUnread,
+				Now:    true,
+				At:     trace.Time(e.At),
+				Name:   name,
+				ID:     e.ID,
+				Spool:  string(r.cfg.ID),
+				Queue:  queue,
+				Remedy: remedy,
 			}, front(name), r.each.status.Load().Blocker))
 		}
 		if err := r.locateAttempts(search, httpapi.Step{Name: name, ID: e.ID, Spool: string(r.cfg.ID), Queue: queue}); err != nil {

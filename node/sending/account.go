@@ -101,8 +101,11 @@ func (a *Account) appendPendingLoss(leftOut []httpapi.LeftOut) []httpapi.LeftOut
 	}
 	why := copydir.ConflictReason(a.pendingLoss.Winner)
 	return append(leftOut, httpapi.LeftOut{
-		Kind: string(why.Code), Reason: why.Text, Entries: 1, Sample: a.pendingLoss.Name,
-		Remedy: "The file has changed since then, or is on its way again. Repeat the wait.",
+		Kind:    string(why.Code),
+		Reason:  why.Text,
+		Entries: 1,
+		Sample:  a.pendingLoss.Name,
+		Remedy:  "The file has changed since then, or is on its way again. Repeat the wait.",
 	})
 }
 

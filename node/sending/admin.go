@@ -170,8 +170,17 @@ func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
 
 func deadFile(r *role, d outbox.Dead) httpapi.DeadFile {
 	return httpapi.DeadFile{
-		ID: d.ID.String(), Spool: r.name, Name: d.Name, Size: d.Size,
-		Code: d.Reason.Code, Reason: d.Reason.Reason, Collector: d.Reason.Collector, Cluster: d.Reason.Cluster,
-		Delivered: d.Reason.Delivered, Owed: d.Reason.Pending, Attempts: d.Reason.Attempts, At: d.Reason.At,
+		ID:        d.ID.String(),
+		Spool:     r.name,
+		Name:      d.Name,
+		Size:      d.Size,
+		Code:      d.Reason.Code,
+		Reason:    d.Reason.Reason,
+		Collector: d.Reason.Collector,
+		Cluster:   d.Reason.Cluster,
+		Delivered: d.Reason.Delivered,
+		Owed:      d.Reason.Pending,
+		Attempts:  d.Reason.Attempts,
+		At:        d.Reason.At,
 	}
 }

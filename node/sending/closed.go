@@ -192,8 +192,12 @@ func (v *view) hasLeftovers() bool {
 func (v *view) closedStatus(node *Config) Status {
 	c := v.closedCondition(node)
 	s := Status{
-		Config: config.Uploader{Name: v.record.Name, Spool: v.path}, Name: v.path + " (closed)", Path: v.path,
-		Closed: true, Stopped: c.Reason, Queued: v.left.Files,
+		Config:  config.Uploader{Name: v.record.Name, Spool: v.path},
+		Name:    v.path + " (closed)",
+		Path:    v.path,
+		Closed:  true,
+		Stopped: c.Reason,
+		Queued:  v.left.Files,
 	}
 	if v.left.Files > 0 && v.left.Oldest.Before(time.Now()) {
 		s.Stats.Oldest = v.left.Oldest

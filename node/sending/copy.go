@@ -87,13 +87,17 @@ func (r *role) resendCopied(ctx context.Context, req httpapi.Resend, pattern spo
 		return diskguard.ErrStalled
 	}
 	before := tally.Files
-	err := r.copying.Resend(ctx, copydir.Resend{To: resend.Queue(), DryRun: req.DryRun, Selects: func(f outbox.Archived) bool {
-		isTooNew := !req.Until.IsZero() && !f.At.Before(req.Until)
-		if f.At.Before(req.Since) || isTooNew || !pattern.Matches(f.Name) {
-			return false
-		}
-		return tally.selects(f, resend.Skips(f))
-	}})
+	err := r.copying.Resend(ctx, copydir.Resend{
+		To:     resend.Queue(),
+		DryRun: req.DryRun,
+		Selects: func(f outbox.Archived) bool {
+			isTooNew := !req.Until.IsZero() && !f.At.Before(req.Until)
+			if f.At.Before(req.Since) || isTooNew || !pattern.Matches(f.Name) {
+				return false
+			}
+			return tally.selects(f, resend.Skips(f))
+		},
+	})
 	selected := tally.Files - before
 	tally.Copied += selected
 	if err == nil && !req.DryRun {

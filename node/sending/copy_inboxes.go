@@ -111,7 +111,12 @@ func (q *inboxQueries) reportChange(tallies *copydir.Tallies, report func(inboxR
 
 func newInboxWatch(ctx context.Context, r *role, report func(queue string, in copydir.Inbox)) *inboxWatch {
 	return &inboxWatch{
-		ctx: ctx, links: r.links, tallies: r.tallies, report: report, log: r.log, slots: make(chan struct{}, maxInboxQueries),
+		ctx:     ctx,
+		links:   r.links,
+		tallies: r.tallies,
+		report:  report,
+		log:     r.log,
+		slots:   make(chan struct{}, maxInboxQueries),
 		watched: map[watchedInbox]*inboxQueries{},
 	}
 }

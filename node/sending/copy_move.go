@@ -73,10 +73,15 @@ func (o *opener) resolveNewPath(ctx context.Context, c config.Uploader, monitor 
 	}
 	dropped := o.droppedCopies.Load()
 	movedFrom, err := copydir.NewPath{
-		Dir: c.Copy, Outbox: c.Spool, Selection: c.Selection(), NeedsRecord: c.NeedsRecord,
-		Replaced: dropped.replaced, Earlier: dropped.earlier,
-		OpenSource: monitor.Wrap(o.openCopied), OpenOutbox: monitor.Wrap(o.openerFor(c)),
-		Logger: o.node.Logger.With("component", "uploader", "outbox", c.Name),
+		Dir:         c.Copy,
+		Outbox:      c.Spool,
+		Selection:   c.Selection(),
+		NeedsRecord: c.NeedsRecord,
+		Replaced:    dropped.replaced,
+		Earlier:     dropped.earlier,
+		OpenSource:  monitor.Wrap(o.openCopied),
+		OpenOutbox:  monitor.Wrap(o.openerFor(c)),
+		Logger:      o.node.Logger.With("component", "uploader", "outbox", c.Name),
 	}.Resolve(ctx)
 	if movedFrom != "" {
 		o.node.Mounts.Record(movedFrom, "") // if that path returns, its outbox is new and not lost

@@ -188,8 +188,16 @@ func (t takeover) record(queue, node string, files []spool.Candidate, matches []
 		}
 		f := files[i]
 		events = append(events, history.Event{
-			At: time.Now(), Kind: history.Delivered, Name: f.Name, ID: f.ID(t.outbox).String(), Size: f.Size, SHA: f.SHA256,
-			Spool: t.name, Queue: queue, Peer: node, TakenOver: true,
+			At:        time.Now(),
+			Kind:      history.Delivered,
+			Name:      f.Name,
+			ID:        f.ID(t.outbox).String(),
+			Size:      f.Size,
+			SHA:       f.SHA256,
+			Spool:     t.name,
+			Queue:     queue,
+			Peer:      node,
+			TakenOver: true,
 		})
 	}
 	if len(events) > 0 && t.node.History.Keeps() {

@@ -231,7 +231,9 @@ func (r *role) fetchDeadLetters(selects outbox.DeadSelector) deadletter.Store {
 				return visit(d.ID, r.fetchDeadFile(d))
 			})
 		},
-		Retry: change(letters.Retry), Remove: change(letters.Remove), MayBeIncomplete: true,
+		Retry:           change(letters.Retry),
+		Remove:          change(letters.Remove),
+		MayBeIncomplete: true,
 	}
 }
 
@@ -263,8 +265,14 @@ func (r *role) locateFetchDead(ctx context.Context, search *trace.Search) error 
 			return nil
 		}
 		step := httpapi.Step{
-			Step: httpapi.StepSetAside, Now: true, At: trace.Time(d.At), Name: d.Name, ID: d.ID.String(), Size: &d.Size, Spool: r.name,
-			From: strings.TrimSuffix(d.Source, "/") + "/" + d.Name,
+			Step:  httpapi.StepSetAside,
+			Now:   true,
+			At:    trace.Time(d.At),
+			Name:  d.Name,
+			ID:    d.ID.String(),
+			Size:  &d.Size,
+			Spool: r.name,
+			From:  strings.TrimSuffix(d.Source, "/") + "/" + d.Name,
 		}
 		step.SetCondition(spool.Stuck(spool.CodeDeadLetters, fetchDeadReason(d), d.Remedy))
 		search.Add(step)

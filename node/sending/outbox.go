@@ -86,7 +86,12 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 		return nil, err // it names the outbox
 	}
 	client := httplink.Config{
-		NodeID: o.node.NodeID, Name: o.node.NodeName, MaxIdle: c.MaxConn, Access: o.node.Access, Compress: compress.Mode(c.Compress).WithRate(c.Rate), Logger: log,
+		NodeID:   o.node.NodeID,
+		Name:     o.node.NodeName,
+		MaxIdle:  c.MaxConn,
+		Access:   o.node.Access,
+		Compress: compress.Mode(c.Compress).WithRate(c.Rate),
+		Logger:   log,
 	}
 	var tallies *copydir.Tallies
 	if c.Copy != "" {
@@ -135,16 +140,27 @@ func (o *opener) outboxConfig(c config.Uploader) outbox.Config {
 		readiness.Settle = min(readiness.Settle, time.Second)
 	}
 	return outbox.Config{
-		OpenDir: o.openerFor(c), Dir: c.Spool, Archive: c.Archive, MaxAge: c.MaxAge, VersionBytes: c.PreviousVersions,
-		Config: readiness, Logger: o.node.Logger,
+		OpenDir:      o.openerFor(c),
+		Dir:          c.Spool,
+		Archive:      c.Archive,
+		MaxAge:       c.MaxAge,
+		VersionBytes: c.PreviousVersions,
+		Config:       readiness,
+		Logger:       o.node.Logger,
 	}
 }
 
 func (o *opener) intakeOf(c config.Uploader) intake.Config {
 	return intake.Config{
-		Ready: intake.Readiness(c.Ready), Settle: c.Settle, SettleUnseen: c.SettleUnseen(),
-		Selection: c.Selection(), Ordered: c.Ordered, Watch: c.Watch, Scheduled: !c.Watch, Moved: o.moved,
-		Poller: o.node.Poller,
+		Ready:        intake.Readiness(c.Ready),
+		Settle:       c.Settle,
+		SettleUnseen: c.SettleUnseen(),
+		Selection:    c.Selection(),
+		Ordered:      c.Ordered,
+		Watch:        c.Watch,
+		Scheduled:    !c.Watch,
+		Moved:        o.moved,
+		Poller:       o.node.Poller,
 	}
 }
 
@@ -208,11 +224,22 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 	ctx, cancel := context.WithCancel(context.Background()) // a flush outlasts Outboxes.life
 	c := &copying{cancel: cancel}
 	c.Copier = copydir.New(copydir.Config{
-		Dir: r.cfg.Copy, Intake: o.intakeOf(r.cfg), Outbox: r.outbox, Enqueue: r.uploader.Enqueue, BufferBytes: r.cfg.CopyBuffer,
-		OpenSource: o.openCopied, OpenOutbox: r.monitor.Wrap(o.openerFor(r.cfg)), Logger: r.log, SendLast: r.cfg.Markers(), Copies: copies, Origin: mountOrigin,
-		MountPoint: o.hostMountPoint, MountsBelow: o.node.Mounts.Host().PointsBelow, IsFormerID: o.node.Mounts.IsInherited,
-		TakeOver: takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
-		Verify:   takeover{node: o.node, query: r.links.TakeOver}.verify,
+		Dir:         r.cfg.Copy,
+		Intake:      o.intakeOf(r.cfg),
+		Outbox:      r.outbox,
+		Enqueue:     r.uploader.Enqueue,
+		BufferBytes: r.cfg.CopyBuffer,
+		OpenSource:  o.openCopied,
+		OpenOutbox:  r.monitor.Wrap(o.openerFor(r.cfg)),
+		Logger:      r.log,
+		SendLast:    r.cfg.Markers(),
+		Copies:      copies,
+		Origin:      mountOrigin,
+		MountPoint:  o.hostMountPoint,
+		MountsBelow: o.node.Mounts.Host().PointsBelow,
+		IsFormerID:  o.node.Mounts.IsInherited,
+		TakeOver:    takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
+		Verify:      takeover{node: o.node, query: r.links.TakeOver}.verify,
 
 		IsFirstDevice: o.node.IsFirstDevice,
 		FreeSlots:     func(cluster string) int { return r.uploader.FreeSlots(fsm.ClusterName(cluster)) },

@@ -123,7 +123,11 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	o.rescans = cron.New(cron.WithLocation(time.UTC), cron.WithLogger(cron.DiscardLogger),
 		cron.WithChain(cron.SkipIfStillRunning(cron.DiscardLogger), cron.Recover(cron.DiscardLogger)))
 	common := delivery.Config{
-		Network: cfg.Network.ID, OwnAddrs: sync.OnceValue(cfg.Access.From.Addrs), NodeName: o.names.of, History: cfg.History, OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
+		Network:   cfg.Network.ID,
+		OwnAddrs:  sync.OnceValue(cfg.Access.From.Addrs),
+		NodeName:  o.names.of,
+		History:   cfg.History,
+		OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
 	o.opener = &opener{node: o.node, common: common, router: o.Router, moved: o.checkSoon}
 	o.followCopies(slices.Sorted(maps.Keys(cfg.Mounts.Saved())), cfg.Outboxes)

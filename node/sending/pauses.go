@@ -63,7 +63,8 @@ func (p *pauses) of(outbox string) func(fsm.ClusterName, fsm.CollectorID) spool.
 	all := p.all()
 	return func(cluster fsm.ClusterName, collector fsm.CollectorID) spool.Condition {
 		names := map[string]string{
-			httpapi.PauseOutbox: outbox, httpapi.PauseQueue: httpapi.QueueName(string(cluster), string(collector)),
+			httpapi.PauseOutbox:    outbox,
+			httpapi.PauseQueue:     httpapi.QueueName(string(cluster), string(collector)),
 			httpapi.PauseCollector: string(collector),
 		}
 		for _, one := range all {

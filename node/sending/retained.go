@@ -160,7 +160,8 @@ func causeOfRetention(q delivery.QueueStatus) retentionCause {
 	case q.State == delivery.StateBackoff && holderOf(q) == q.Collector, q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
 		return retentionCause{
 			text:   message.Format("the node cannot ask %s which files are processed (%s)", collector, q.Condition.ReasonText()),
-			remedy: message.First(q.Condition.RemedyText(), message.Format("check %s and the network path to it", collector)), lasts: isIdle,
+			remedy: message.First(q.Condition.RemedyText(), message.Format("check %s and the network path to it", collector)),
+			lasts:  isIdle,
 		}
 	case r.Failed > 0 && (q.Ordered || 2*r.Failed >= r.Files): // an ordered queue retains all files behind a failed one
 		return retentionCause{message.Format("files have failed at %s", message.Collector(failedAt(q), "")), FailedRemedy(q), true}

@@ -104,8 +104,11 @@ func (rt *Router) SetDown() {
 // routesOf builds the routes of an outbox.
 func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 	routes := delivery.Routes{
-		Rules: outboxRules{c.Nexthop, c.Name}, Selection: selectionOf(c), Table: table.WithoutPartial(),
-		Urgent: c.Nexthop.Urgent(), Paused: rt.pauses.of(c.Name),
+		Rules:     outboxRules{c.Nexthop, c.Name},
+		Selection: selectionOf(c),
+		Table:     table.WithoutPartial(),
+		Urgent:    c.Nexthop.Urgent(),
+		Paused:    rt.pauses.of(c.Name),
 	}
 	rt.Restored.Follow(table)
 	if unadopted, isHeld := rt.Restored.Holds(c.Spool, table.Index); isHeld {
@@ -150,7 +153,10 @@ func (r outboxRules) Named() []fsm.ClusterName { return r.rules.Clusters() }
 
 // reasonHeld is the reason of the files in a held outbox. Its kind keeps the order of an ordered outbox.
 var reasonHeld = intake.Reason{
-	Kind: intake.NoCollector, Code: "held", Text: "is not routed, because the table may still lack inboxes", Remedy: "resume the outbox",
+	Kind:   intake.NoCollector,
+	Code:   "held",
+	Text:   "is not routed, because the table may still lack inboxes",
+	Remedy: "resume the outbox",
 }
 
 // reasonOutdated keeps a file in the outbox until the member has rejoined its network.
@@ -158,7 +164,10 @@ var reasonOutdated = intake.Reason{Kind: intake.NoCollector, Code: "outdated-tab
 
 // reasonFounding keeps a file of mode all in the outbox while a network forms.
 var reasonFounding = intake.Reason{
-	Kind: intake.NoCollector, Code: "awaits-founders", Text: "is held while the founding members register their inboxes", Remedy: "wait for up to a minute",
+	Kind:   intake.NoCollector,
+	Code:   "awaits-founders",
+	Text:   "is held while the founding members register their inboxes",
+	Remedy: "wait for up to a minute",
 }
 
 // heldRules gives no file a cluster.

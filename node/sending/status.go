@@ -120,8 +120,15 @@ func (o *Outboxes) statusOf(v view) Status {
 	claims := v.claimCondition()
 	stats, copied := r.stats()
 	s := Status{
-		Config: r.cfg, Name: r.name, Path: r.path(), Stopped: claims.Reason,
-		Stats: stats, Copy: copied, Queues: r.uploader.Status(), Totals: r.uploader.Totals(), Swept: r.swept.Load(),
+		Config:  r.cfg,
+		Name:    r.name,
+		Path:    r.path(),
+		Stopped: claims.Reason,
+		Stats:   stats,
+		Copy:    copied,
+		Queues:  r.uploader.Status(),
+		Totals:  r.uploader.Totals(),
+		Swept:   r.swept.Load(),
 	}
 	s.NonWorkers = r.uploader.NonWorkers()
 	s.Obstacles = r.outbox.DeadLetters().Obstacles()

@@ -83,8 +83,15 @@ func (r *role) locateQueued(ctx context.Context, search *trace.Search, explain f
 			p.Since = file.Claimed // includes the time in earlier queues
 		}
 		step := httpapi.Step{
-			Step: httpapi.StepWaiting, Now: true, At: trace.Time(p.Since), Name: p.Name, ID: p.ID.String(), Spool: r.name, Queue: p.Queue,
-			Attempts: file.Attempts, Next: trace.Time(file.NextAttempt),
+			Step:     httpapi.StepWaiting,
+			Now:      true,
+			At:       trace.Time(p.Since),
+			Name:     p.Name,
+			ID:       p.ID.String(),
+			Spool:    r.name,
+			Queue:    p.Queue,
+			Attempts: file.Attempts,
+			Next:     trace.Time(file.NextAttempt),
 		}
 		step.SetCondition(explain(p.Queue, file.Condition))
 		if file.Retained {

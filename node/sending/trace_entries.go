@@ -43,8 +43,12 @@ func (o *Outboxes) locateEntries(ctx context.Context, r *role, search *trace.Sea
 	}
 	routes := o.Router.routesOf(cfg, table).ForCopier()
 	t := entryTrace{
-		role: r, search: search, selection: cfg.Selection(), admit: routes.Admit,
-		steps: o.unclaimedSteps(r, table), token: o.ownToken(r),
+		role:      r,
+		search:    search,
+		selection: cfg.Selection(),
+		admit:     routes.Admit,
+		steps:     o.unclaimedSteps(r, table),
+		token:     o.ownToken(r),
 	}
 	open := o.opener.openerFor(r.cfg)
 	if r.copying != nil {

@@ -117,9 +117,18 @@ func verifiedInboxes(results []copydir.Verified, names httpapi.CollectorNames) (
 	for _, r := range results {
 		_, id, _ := outbox.CutQueueName(r.Target)
 		in := httpapi.VerifiedInbox{
-			Queue: r.Target, Name: names.OfQueue(r.Target), Node: names.Node(id),
-			Files: r.Files, Identical: r.Identical, Resent: r.Resent, Replaces: r.Replaces, Different: map[string]int{},
-			Pending: r.Pending, BySender: r.BySender, Differences: differencesOf(r.Differences), Repairs: differencesOf(r.Repairs),
+			Queue:       r.Target,
+			Name:        names.OfQueue(r.Target),
+			Node:        names.Node(id),
+			Files:       r.Files,
+			Identical:   r.Identical,
+			Resent:      r.Resent,
+			Replaces:    r.Replaces,
+			Different:   map[string]int{},
+			Pending:     r.Pending,
+			BySender:    r.BySender,
+			Differences: differencesOf(r.Differences),
+			Repairs:     differencesOf(r.Repairs),
 		}
 		for match, n := range r.Different {
 			in.Different[differenceKind(match)] = n

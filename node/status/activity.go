@@ -70,8 +70,12 @@ func (r *Recorder) Activity() httpapi.Activity {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return httpapi.Activity{
-		Time: time.Now().UTC(), StepS: int(step.Seconds()),
-		Samples: append([]httpapi.ActivitySample{}, r.samples...), Rates: r.ratesLocked(), Senders: r.senderRatesLocked(), Speed: r.speedLocked(),
+		Time:    time.Now().UTC(),
+		StepS:   int(step.Seconds()),
+		Samples: append([]httpapi.ActivitySample{}, r.samples...),
+		Rates:   r.ratesLocked(),
+		Senders: r.senderRatesLocked(),
+		Speed:   r.speedLocked(),
 	}
 }
 
@@ -155,8 +159,12 @@ func (r *Recorder) ratesLocked() []httpapi.ActivityRate {
 	rates := make([]httpapi.ActivityRate, 0, len(sums))
 	for key, a := range sums {
 		rates = append(rates, httpapi.ActivityRate{
-			Kind: key.kind, Spool: key.spool, Cluster: key.cluster, Collector: key.collector,
-			FilesPerS: float64(a.files) / seconds, BytesPerS: float64(a.bytes) / seconds,
+			Kind:      key.kind,
+			Spool:     key.spool,
+			Cluster:   key.cluster,
+			Collector: key.collector,
+			FilesPerS: float64(a.files) / seconds,
+			BytesPerS: float64(a.bytes) / seconds,
 		})
 	}
 	slices.SortFunc(rates, func(a, b httpapi.ActivityRate) int {

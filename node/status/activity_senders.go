@@ -37,7 +37,11 @@ func (r *Recorder) senderRatesLocked() []httpapi.SenderRate {
 	rates := make([]httpapi.SenderRate, 0, len(sums))
 	for key, a := range sums {
 		rates = append(rates, httpapi.SenderRate{
-			Collector: key.collector, Node: key.node, Site: key.site, FilesPerS: float64(a.files) / seconds, BytesPerS: float64(a.bytes) / seconds,
+			Collector: key.collector,
+			Node:      key.node,
+			Site:      key.site,
+			FilesPerS: float64(a.files) / seconds,
+			BytesPerS: float64(a.bytes) / seconds,
 		})
 	}
 	slices.SortFunc(rates, func(a, b httpapi.SenderRate) int {

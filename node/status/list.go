@@ -63,8 +63,13 @@ func (s *Snapshot) list() (list []health.Issue) {
 
 func (r *Reporter) listed(s *Snapshot, issue health.Issue) httpapi.ListedProblem {
 	p := httpapi.ListedProblem{
-		ID: issue.ID(r.cfg.Name), Severity: issue.Severity(), Kind: string(issue.Kind), Name: issue.Name, CollectorName: s.NameOf(issue.Subject),
-		Files: issue.Files, OldestS: issue.Oldest.Seconds(),
+		ID:            issue.ID(r.cfg.Name),
+		Severity:      issue.Severity(),
+		Kind:          string(issue.Kind),
+		Name:          issue.Name,
+		CollectorName: s.NameOf(issue.Subject),
+		Files:         issue.Files,
+		OldestS:       issue.Oldest.Seconds(),
 	}
 	p.SetCondition(s.View.Condition(r.sampler.withSince(issue).Condition))
 	return p

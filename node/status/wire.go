@@ -22,10 +22,22 @@ import (
 // outboxSpool returns an outbox's entry in GET /v1/spools. worst is its worst issue.
 func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpapi.Spool {
 	out := httpapi.Spool{
-		Name: s.Name, Kind: httpapi.KindOutbox, Path: s.Path, State: s.Stopped,
-		Queued: s.Queued, InFlight: s.InFlight, Dead: s.Stats.Dead, OldestS: secondsSince(s.Stats.Oldest),
-		Targets: targetsOf(view, s), Pools: unassignedQueuesOf(view, s), Waiting: waitingOf(s.Waiting), Rejected: waitingOf(s.Rejected),
-		Copy: copyOf(s), Fetchers: fetchersOf(s.Fetchers), Notes: outboxNotes(s), Disk: diskOf(s.Space),
+		Name:     s.Name,
+		Kind:     httpapi.KindOutbox,
+		Path:     s.Path,
+		State:    s.Stopped,
+		Queued:   s.Queued,
+		InFlight: s.InFlight,
+		Dead:     s.Stats.Dead,
+		OldestS:  secondsSince(s.Stats.Oldest),
+		Targets:  targetsOf(view, s),
+		Pools:    unassignedQueuesOf(view, s),
+		Waiting:  waitingOf(s.Waiting),
+		Rejected: waitingOf(s.Rejected),
+		Copy:     copyOf(s),
+		Fetchers: fetchersOf(s.Fetchers),
+		Notes:    outboxNotes(s),
+		Disk:     diskOf(s.Space),
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
 	if a := s.Account; a != nil {
@@ -37,9 +49,17 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		return out
 	}
 	out.Outbox = &httpapi.OutboxCounts{
-		SetAside: s.Totals.DeadLetters, Failures: s.Totals.Failures, PossibleDuplicates: s.Totals.PossibleDuplicates, Moved: s.Totals.Moved,
-		HeldByRate: s.Throttled, Swept: s.Swept, Times: s.Totals.Times, Superseded: s.Totals.Superseded,
-		PreviousVersions: s.Stats.Versions.Versions, PreviousVersionBytes: s.Stats.Versions.Bytes, SavedBytes: s.Totals.SavedBytes,
+		SetAside:             s.Totals.DeadLetters,
+		Failures:             s.Totals.Failures,
+		PossibleDuplicates:   s.Totals.PossibleDuplicates,
+		Moved:                s.Totals.Moved,
+		HeldByRate:           s.Throttled,
+		Swept:                s.Swept,
+		Times:                s.Totals.Times,
+		Superseded:           s.Totals.Superseded,
+		PreviousVersions:     s.Stats.Versions.Versions,
+		PreviousVersionBytes: s.Stats.Versions.Bytes,
+		SavedBytes:           s.Totals.SavedBytes,
 	}
 	out.Stages = s.Stages
 	out.Outbox.Outcomes = outcomesOf(s.Outcomes)
@@ -100,9 +120,17 @@ func targetsOf(view display.View, s sending.Status) []httpapi.Target {
 
 func targetOf(view display.View, q delivery.QueueStatus, wireBytes uint64) httpapi.Target {
 	t := httpapi.Target{
-		Collector: string(q.Collector), Cluster: string(q.Cluster), State: string(q.State),
-		Queued: max(0, q.Depth.Files-q.InFlight), InFlight: q.InFlight, OldestS: secondsSince(q.Depth.Oldest),
-		Delivered: q.Totals.Delivered, DeliveredBytes: q.Totals.DeliveredBytes, WireBytes: wireBytes, Limit: q.Limit, AtLeastOnce: q.AtLeastOnce,
+		Collector:      string(q.Collector),
+		Cluster:        string(q.Cluster),
+		State:          string(q.State),
+		Queued:         max(0, q.Depth.Files-q.InFlight),
+		InFlight:       q.InFlight,
+		OldestS:        secondsSince(q.Depth.Oldest),
+		Delivered:      q.Totals.Delivered,
+		DeliveredBytes: q.Totals.DeliveredBytes,
+		WireBytes:      wireBytes,
+		Limit:          q.Limit,
+		AtLeastOnce:    q.AtLeastOnce,
 	}
 	t.Patched = q.Totals.Patched
 	t.SavedBytes = q.Totals.SavedBytes
@@ -129,9 +157,16 @@ func retainedOf(view display.View, q delivery.QueueStatus) httpapi.Retained {
 		return httpapi.Retained{}
 	}
 	return httpapi.Retained{
-		Files: r.Files, Bytes: r.Bytes, OldestS: secondsSince(r.Oldest),
-		Failed: r.Failed, FailedName: r.FailedName, FailedReason: r.FailedReason, Remedy: view.Text(sending.FailedRemedy(q)),
-		AtStandIns: r.AtStandIns, StandIns: view.Text(r.StandIns), AtWorkers: r.AtWorkers,
+		Files:        r.Files,
+		Bytes:        r.Bytes,
+		OldestS:      secondsSince(r.Oldest),
+		Failed:       r.Failed,
+		FailedName:   r.FailedName,
+		FailedReason: r.FailedReason,
+		Remedy:       view.Text(sending.FailedRemedy(q)),
+		AtStandIns:   r.AtStandIns,
+		StandIns:     view.Text(r.StandIns),
+		AtWorkers:    r.AtWorkers,
 	}
 }
 
@@ -142,8 +177,14 @@ func queuesOf(view display.View, s sending.Status) (queues []httpapi.Queue) {
 			continue
 		}
 		out := httpapi.Queue{
-			Spool: s.Name, Queue: q.Name, Cluster: string(q.Cluster), Collector: string(q.Collector),
-			Files: q.Depth.Files, AtLeast: q.Depth.AtLeast, OldestS: secondsSince(q.Depth.Oldest), LateS: new(q.Late.Seconds()),
+			Spool:     s.Name,
+			Queue:     q.Name,
+			Cluster:   string(q.Cluster),
+			Collector: string(q.Collector),
+			Files:     q.Depth.Files,
+			AtLeast:   q.Depth.AtLeast,
+			OldestS:   secondsSince(q.Depth.Oldest),
+			LateS:     new(q.Late.Seconds()),
 		}
 		out.Ordered = q.Ordered
 		out.BlockedBy = q.BlockedBy
@@ -179,8 +220,17 @@ func copyOf(s sending.Status) *httpapi.Copy {
 	}
 	c := cmp.Or(s.Copy, &sending.CopyStatus{})
 	return &httpapi.Copy{
-		Path: s.Config.Copy, Files: c.Recorded, Backlog: c.Backlog.Files, BacklogBytes: c.Backlog.Bytes, Scanning: !c.IsUpToDate,
-		BufferFull: c.IsBufferFull(), Restless: c.Restless.N, Missed: c.Missed.N, Unsent: c.Unsent, Dropped: c.DroppedFiles(), Unanswered: c.Unanswered,
+		Path:         s.Config.Copy,
+		Files:        c.Recorded,
+		Backlog:      c.Backlog.Files,
+		BacklogBytes: c.Backlog.Bytes,
+		Scanning:     !c.IsUpToDate,
+		BufferFull:   c.IsBufferFull(),
+		Restless:     c.Restless.N,
+		Missed:       c.Missed.N,
+		Unsent:       c.Unsent,
+		Dropped:      c.DroppedFiles(),
+		Unanswered:   c.Unanswered,
 	}
 }
 
@@ -203,18 +253,38 @@ func fetchersOf(all []sending.FetcherStatus) (fetchers []httpapi.Fetcher) {
 func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 	c, st := s.Collector, s.Stats
 	out := httpapi.Spool{
-		Name: string(c.ID), Kind: httpapi.KindInbox, Path: c.Spool, State: s.Stopped, Options: c.ChosenOptions(),
-		Queued: st.Partials, InFlight: st.InFlight, Dead: st.Dead, Targets: []httpapi.Target{}, Notes: s.Warnings,
-		Disk: diskOf(diskguard.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
+		Name:     string(c.ID),
+		Kind:     httpapi.KindInbox,
+		Path:     c.Spool,
+		State:    s.Stopped,
+		Options:  c.ChosenOptions(),
+		Queued:   st.Partials,
+		InFlight: st.InFlight,
+		Dead:     st.Dead,
+		Targets:  []httpapi.Target{},
+		Notes:    s.Warnings,
+		Disk:     diskOf(diskguard.Space{FreeBytes: st.FreeBytes, SizeBytes: st.SizeBytes, ReserveBytes: st.ReserveBytes}),
 		Inbox: &httpapi.InboxCounts{
-			Collector: string(c.ID), Cluster: string(c.Cluster), Address: s.Address, LastFile: timeOf(st.Last),
-			Published: uint64(st.Published), Renamed: uint64(st.Renamed), Duplicates: uint64(st.Duplicates),
-			SyncFailures: uint64(st.SyncFailures), RefusedConns: s.RefusedConns, Worker: c.Worker,
+			Collector:    string(c.ID),
+			Cluster:      string(c.Cluster),
+			Address:      s.Address,
+			LastFile:     timeOf(st.Last),
+			Published:    uint64(st.Published),
+			Renamed:      uint64(st.Renamed),
+			Duplicates:   uint64(st.Duplicates),
+			SyncFailures: uint64(st.SyncFailures),
+			RefusedConns: s.RefusedConns,
+			Worker:       c.Worker,
 		},
 		Each: &httpapi.EachCounts{
-			Dead: s.Each.Dead, Left: s.Each.Waiting, Leftovers: s.Each.Leftovers, Blocked: s.Each.Blocker.Reason, Remedy: s.Each.Blocker.Remedy,
-			Cause: string(s.Each.Blocker.Cause), HeldBack: s.Each.Order.Dead.Files + s.Each.Order.Retrying.Files,
-			Retrying: s.Each.Retries.Files,
+			Dead:      s.Each.Dead,
+			Left:      s.Each.Waiting,
+			Leftovers: s.Each.Leftovers,
+			Blocked:   s.Each.Blocker.Reason,
+			Remedy:    s.Each.Blocker.Remedy,
+			Cause:     string(s.Each.Blocker.Cause),
+			HeldBack:  s.Each.Order.Dead.Files + s.Each.Order.Retrying.Files,
+			Retrying:  s.Each.Retries.Files,
 		},
 	}
 	setIssue(&out, worst)

@@ -185,7 +185,13 @@ func (c *Copier) closeDirectory() {
 func (c *Copier) newPipeline() *pipeline {
 	p := &pipeline{}
 	p.absences = &absences{
-		ledger: c.ledger, dir: c.dir, backlog: &c.backlog, copies: c.cfg.Copies, missed: &c.missed, torn: c.torn, onGone: c.checkpoints.countLoss,
+		ledger:  c.ledger,
+		dir:     c.dir,
+		backlog: &c.backlog,
+		copies:  c.cfg.Copies,
+		missed:  &c.missed,
+		torn:    c.torn,
+		onGone:  c.checkpoints.countLoss,
 	}
 	p.doubts = &doubts{ledger: c.ledger, dir: c.dir, isMarker: c.cfg.isMarker}
 	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir, beforeDrop: c.checkpoints.restart}

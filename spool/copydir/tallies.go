@@ -62,8 +62,13 @@ type storedTallies struct {
 func OpenTallies(dir disk.Dir, outbox spool.SpoolID, log *slog.Logger) *Tallies {
 	ctx, cancel := context.WithCancel(context.Background())
 	t := &Tallies{
-		outbox: outbox, dir: dir, log: log, unsaved: make(chan struct{}, 1), cancel: cancel,
-		confirmed: map[string]spool.Tally{}, rolledBack: make(chan struct{}),
+		outbox:     outbox,
+		dir:        dir,
+		log:        log,
+		unsaved:    make(chan struct{}, 1),
+		cancel:     cancel,
+		confirmed:  map[string]spool.Tally{},
+		rolledBack: make(chan struct{}),
 	}
 	if err := t.load(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read what the inboxes have confirmed", "err", err, "remedy", "if an inbox has just returned to a snapshot, resend its files")

@@ -214,8 +214,10 @@ func SpaceAt(path string) (Space, error) {
 func spaceOf(st *unix.Statfs_t) Space {
 	blockBytes := int64(st.Bsize) // the field's size depends on the architecture
 	return Space{
-		FreeBytes: int64(st.Bavail) * blockBytes, TotalBytes: int64(st.Blocks) * blockBytes,
-		FreeInodes: int64(st.Ffree), TotalInodes: int64(st.Files),
+		FreeBytes:   int64(st.Bavail) * blockBytes,
+		TotalBytes:  int64(st.Blocks) * blockBytes,
+		FreeInodes:  int64(st.Ffree),
+		TotalInodes: int64(st.Files),
 	}
 }
 

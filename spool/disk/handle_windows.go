@@ -123,8 +123,13 @@ func statHandle(h windows.Handle) (Stat, error) {
 	}
 	mode, err := modeOf(h, file.FileAttributes)
 	return Stat{
-		Size: int64(file.FileSizeHigh)<<32 | int64(file.FileSizeLow), MTime: timeOfTicks(basic.written), CTime: timeOfTicks(basic.changed), Mode: mode,
-		Ino: uint64(file.FileIndexHigh)<<32 | uint64(file.FileIndexLow), Dev: uint64(file.VolumeSerialNumber), Links: uint64(file.NumberOfLinks),
+		Size:  int64(file.FileSizeHigh)<<32 | int64(file.FileSizeLow),
+		MTime: timeOfTicks(basic.written),
+		CTime: timeOfTicks(basic.changed),
+		Mode:  mode,
+		Ino:   uint64(file.FileIndexHigh)<<32 | uint64(file.FileIndexLow),
+		Dev:   uint64(file.VolumeSerialNumber),
+		Links: uint64(file.NumberOfLinks),
 	}, err
 }
 

@@ -74,9 +74,15 @@ func statx(dirFD int, name string, flags int, into *Stat) error {
 	}
 	*into = Stat{
 		Size:  int64(st.Size),
-		MTime: time.Unix(st.Mtime.Sec, int64(st.Mtime.Nsec)).UTC(), CTime: time.Unix(st.Ctime.Sec, int64(st.Ctime.Nsec)).UTC(),
-		Mode: modeOf(uint32(st.Mode)), Ino: st.Ino, Dev: unix.Mkdev(st.Dev_major, st.Dev_minor), Links: uint64(st.Nlink),
-		UID: st.Uid, GID: st.Gid, Used: int64(st.Blocks) * 512,
+		MTime: time.Unix(st.Mtime.Sec, int64(st.Mtime.Nsec)).UTC(),
+		CTime: time.Unix(st.Ctime.Sec, int64(st.Ctime.Nsec)).UTC(),
+		Mode:  modeOf(uint32(st.Mode)),
+		Ino:   st.Ino,
+		Dev:   unix.Mkdev(st.Dev_major, st.Dev_minor),
+		Links: uint64(st.Nlink),
+		UID:   st.Uid,
+		GID:   st.Gid,
+		Used:  int64(st.Blocks) * 512,
 	}
 	return nil
 }
@@ -89,9 +95,16 @@ func isMissingSyscall(err error) bool {
 
 func fromStat(st *unix.Stat_t) Stat {
 	return Stat{
-		Size: st.Size, MTime: time.Unix(st.Mtim.Unix()).UTC(), CTime: time.Unix(st.Ctim.Unix()).UTC(),
-		Mode: modeOf(st.Mode), Ino: st.Ino, Dev: uint64(st.Dev), Links: uint64(st.Nlink), UID: st.Uid, GID: st.Gid,
-		Used: st.Blocks * 512,
+		Size:  st.Size,
+		MTime: time.Unix(st.Mtim.Unix()).UTC(),
+		CTime: time.Unix(st.Ctim.Unix()).UTC(),
+		Mode:  modeOf(st.Mode),
+		Ino:   st.Ino,
+		Dev:   uint64(st.Dev),
+		Links: uint64(st.Nlink),
+		UID:   st.Uid,
+		GID:   st.Gid,
+		Used:  st.Blocks * 512,
 	}
 }
 

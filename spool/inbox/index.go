@@ -47,8 +47,12 @@ type part struct {
 
 func newIndex() *index {
 	return &index{
-		inFlight: map[itemKey]struct{}{}, parts: map[itemKey]part{}, leftovers: map[itemKey]struct{}{},
-		epochs: map[epochKey]epoch{}, watermarks: map[epochKey]uint64{}, aliases: map[uint64][]spool.SpoolID{},
+		inFlight:   map[itemKey]struct{}{},
+		parts:      map[itemKey]part{},
+		leftovers:  map[itemKey]struct{}{},
+		epochs:     map[epochKey]epoch{},
+		watermarks: map[epochKey]uint64{},
+		aliases:    map[uint64][]spool.SpoolID{},
 	}
 }
 

@@ -274,8 +274,10 @@ func readAll(tx *bbolt.Tx) (id spool.SpoolID, rows int, err error) {
 		return id, 0, errors.New("the database has no ledger id")
 	}
 	check := map[string]func(k, v []byte) error{
-		string(bucketPrepared): checkRow, string(bucketDelivered): checkRow,
-		string(bucketWatermarks): checkWatermark, string(bucketExpiry): func(_, _ []byte) error { return nil },
+		string(bucketPrepared):   checkRow,
+		string(bucketDelivered):  checkRow,
+		string(bucketWatermarks): checkWatermark,
+		string(bucketExpiry):     func(_, _ []byte) error { return nil },
 	}
 	for name, one := range check {
 		b := tx.Bucket([]byte(name))

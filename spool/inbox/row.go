@@ -299,8 +299,15 @@ func firstByte(b []byte) byte {
 // receipt is the receipt of the row's item.
 func (r row) receipt(duplicate bool) spool.Receipt {
 	return spool.Receipt{
-		ID: r.idempotencyKey, Name: r.name, PublishedAs: r.publishedAs, Size: r.size, SHA256: r.digest, Duplicate: duplicate,
-		Superseded: r.isSuperseded, Harmless: r.isSuperseded && r.winner == "", Winner: r.winner,
+		ID:          r.idempotencyKey,
+		Name:        r.name,
+		PublishedAs: r.publishedAs,
+		Size:        r.size,
+		SHA256:      r.digest,
+		Duplicate:   duplicate,
+		Superseded:  r.isSuperseded,
+		Harmless:    r.isSuperseded && r.winner == "",
+		Winner:      r.winner,
 	}
 }
 

@@ -71,8 +71,13 @@ type diskStatus struct {
 func (in *Inbox) Stats() Stats {
 	c := in.counts
 	s := Stats{
-		Dead: int(c.dead.Load()), Published: c.published.Load(), Renamed: c.renamed.Load(),
-		Duplicates: c.duplicates.Load(), SyncFailures: c.syncFailures.Load(), Unread: c.report(), StagedBytes: c.stagedBytes.Load(),
+		Dead:         int(c.dead.Load()),
+		Published:    c.published.Load(),
+		Renamed:      c.renamed.Load(),
+		Duplicates:   c.duplicates.Load(),
+		SyncFailures: c.syncFailures.Load(),
+		Unread:       c.report(),
+		StagedBytes:  c.stagedBytes.Load(),
 	}
 	s.Reason, s.InFlight, s.Partials = in.index.count()
 	if l := c.diskStatus.Load(); l != nil {

@@ -84,18 +84,23 @@ func (cl *claimer) claim(ready []*intake.File) error {
 // newRequeueBatch starts a batch that moves files from q into other queues. The files have no writers. q
 // keeps them until they are durable in the new queues, so that no watermark passes them.
 func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
-	return &claimBatch{alloc: cl.ids.begin(), state: batchRequeued, source: q, onQueued: func(files []*claim) error {
-		if err := q.dir.Sync(); err != nil {
-			return err
-		}
-		for _, f := range files {
-			for _, it := range f.items {
-				it.queue.withhold(it) // so that the Observer does not miss the file
+	return &claimBatch{
+		alloc:  cl.ids.begin(),
+		state:  batchRequeued,
+		source: q,
+		onQueued: func(files []*claim) error {
+			if err := q.dir.Sync(); err != nil {
+				return err
 			}
-			q.forget(f.sourceItem)
-		}
-		return nil
-	}}
+			for _, f := range files {
+				for _, it := range f.items {
+					it.queue.withhold(it) // so that the Observer does not miss the file
+				}
+				q.forget(f.sourceItem)
+			}
+			return nil
+		},
+	}
 }
 
 // add adds a file from the directory from to the batch.
@@ -290,8 +295,19 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 // newItem returns the item for one recipient's queue, without file metadata.
 func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 	now := time.Now()
-	it := Item{ID: f.id, Name: f.Name, Since: now, Arrived: now, AgedFrom: now, Urgent: in.isUrgent(f.Name),
-		Fixed: fixed, Note: f.sourceItem.Note, Released: f.sourceItem.Released, queue: in, body: body}
+	it := Item{
+		ID:       f.id,
+		Name:     f.Name,
+		Since:    now,
+		Arrived:  now,
+		AgedFrom: now,
+		Urgent:   in.isUrgent(f.Name),
+		Fixed:    fixed,
+		Note:     f.sourceItem.Note,
+		Released: f.sourceItem.Released,
+		queue:    in,
+		body:     body,
+	}
 	if source := f.sourceItem.queue; source != nil && source.kind == deliveryQueue {
 		it.Since, it.AgedFrom = f.sourceItem.Since, f.sourceItem.AgedFrom
 	}

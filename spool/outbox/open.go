@@ -125,23 +125,66 @@ func (o *Outbox) createParts() {
 	o.resent = &resentRecords{relay: relay}
 	o.writers = &writers{finder: o.finder, grace: cfg.Grace, settleUnseen: cfg.SettleUnseen}
 	o.claims = &claimer{
-		ordered: cfg.Ordered, checksWriters: cfg.Ready.ChecksWriters(), settle: cfg.Settle, log: o.log, root: o.dirs.root,
-		ids: ids, queues: o.queues, bodies: o.bodies, reserve: &o.reserve, writers: o.writers, finder: o.finder, turnover: &o.turnover,
-		copier: copier{checksWriters: cfg.Ready.ChecksWriters(), bodies: o.bodies, queues: o.queues, resent: o.resent},
-		done: doneRecords{enabled: cfg.Ready == intake.DoneFile, root: o.dirs.root, dir: o.dirs.done, finder: o.finder, log: o.log,
-			shared: o.dirs.shared.Dir, queues: o.claimedQueues},
+		ordered:       cfg.Ordered,
+		checksWriters: cfg.Ready.ChecksWriters(),
+		settle:        cfg.Settle,
+		log:           o.log,
+		root:          o.dirs.root,
+		ids:           ids,
+		queues:        o.queues,
+		bodies:        o.bodies,
+		reserve:       &o.reserve,
+		writers:       o.writers,
+		finder:        o.finder,
+		turnover:      &o.turnover,
+		copier:        copier{checksWriters: cfg.Ready.ChecksWriters(), bodies: o.bodies, queues: o.queues, resent: o.resent},
+		done: doneRecords{
+			enabled: cfg.Ready == intake.DoneFile,
+			root:    o.dirs.root,
+			dir:     o.dirs.done,
+			finder:  o.finder,
+			log:     o.log,
+			shared:  o.dirs.shared.Dir,
+			queues:  o.claimedQueues,
+		},
 	}
 	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[intake.Reason]intake.Count{}}
-	o.dead = &DeadLetters{calls: &o.calls, spoolID: o.id, ordered: cfg.Ordered, dir: o.dirs.dead, dirs: deadDirs,
-		queues: o.queues, claims: o.claims, counts: map[string]int{}}
+	o.dead = &DeadLetters{
+		calls:   &o.calls,
+		spoolID: o.id,
+		ordered: cfg.Ordered,
+		dir:     o.dirs.dead,
+		dirs:    deadDirs,
+		queues:  o.queues,
+		claims:  o.claims,
+		counts:  map[string]int{},
+	}
 	o.mover = &mover{ordered: cfg.Ordered, ids: ids, origins: &o.origins, digests: o.digests, positions: o.positions, barriers: &o.barriers, claims: o.claims}
-	o.remover = &remover{archive: o.archive, bodies: o.bodies, positions: o.positions, resent: o.resent,
-		slots: semaphore.NewWeighted(maxRemovers - 1)}
+	o.remover = &remover{
+		archive:   o.archive,
+		bodies:    o.bodies,
+		positions: o.positions,
+		resent:    o.resent,
+		slots:     semaphore.NewWeighted(maxRemovers - 1),
+	}
 	o.remover.logsOrder.Store(cfg.Ordered)
 	if o.archive != nil {
 		o.archive.order.runs = ids.runs()
-		o.resender = &resender{calls: &o.calls, ordered: cfg.Ordered, outboxPath: cfg.Dir, relay: relay, archive: o.archive, records: o.resent,
-			ids: ids, claims: o.claims, queues: o.queues, dead: deadDirs, bodies: o.bodies, digests: o.digests, positions: o.positions}
+		o.resender = &resender{
+			calls:      &o.calls,
+			ordered:    cfg.Ordered,
+			outboxPath: cfg.Dir,
+			relay:      relay,
+			archive:    o.archive,
+			records:    o.resent,
+			ids:        ids,
+			claims:     o.claims,
+			queues:     o.queues,
+			dead:       deadDirs,
+			bodies:     o.bodies,
+			digests:    o.digests,
+			positions:  o.positions,
+		}
 	}
 }
 
@@ -301,8 +344,14 @@ func (o *Outbox) loadPositions() error {
 }
 
 func (o *Outbox) checkQueueLinks() error {
-	check := linkCheck{relay: o.dirs.relay, bodies: o.bodies, queues: append(o.queues.all(), o.dead.dirs.all()...),
-		epoch: o.ids.epoch, hasPlans: o.claims.copier.needed, log: o.log}
+	check := linkCheck{
+		relay:    o.dirs.relay,
+		bodies:   o.bodies,
+		queues:   append(o.queues.all(), o.dead.dirs.all()...),
+		epoch:    o.ids.epoch,
+		hasPlans: o.claims.copier.needed,
+		log:      o.log,
+	}
 	err := check.run()
 	o.links = check.result
 	if o.links.unsupported { // claimer.recordIDs must know that before the first claim

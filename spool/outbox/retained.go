@@ -103,8 +103,16 @@ func (q *Queue) Compare(a, b spool.ID) int {
 func (q *Queue) ItemOf(f *RetainedFile) Item {
 	common, since := f.common.Value(), q.o.ids.opened.Add(f.since)
 	it := Item{
-		ID: q.IDOf(f), Name: f.name, Since: since, Arrived: since, AgedFrom: since, Urgent: q.isUrgent(f.name),
-		Fixed: common.fixed, FromEarlierRun: common.epoch != q.o.ids.epoch, queue: q, retained: true,
+		ID:             q.IDOf(f),
+		Name:           f.name,
+		Since:          since,
+		Arrived:        since,
+		AgedFrom:       since,
+		Urgent:         q.isUrgent(f.name),
+		Fixed:          common.fixed,
+		FromEarlierRun: common.epoch != q.o.ids.epoch,
+		queue:          q,
+		retained:       true,
 	}.withStat(disk.Stat{Size: f.size, MTime: time.Unix(f.mtimeSec, int64(f.mtimeNsec)).UTC(), Ino: f.ino, Dev: common.dev})
 	it.exclusive = common.exclusive
 	if common.shared {

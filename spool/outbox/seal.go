@@ -62,8 +62,16 @@ type sealer struct {
 }
 
 func newSealer(o *Outbox) *sealer {
-	return &sealer{calls: &o.calls, epoch: o.ids.epoch, queues: o.queues, dead: o.dead.dirs, digests: o.digests, status: &o.sealing, log: o.log,
-		large: make(chan sealJob, 1024)}
+	return &sealer{
+		calls:   &o.calls,
+		epoch:   o.ids.epoch,
+		queues:  o.queues,
+		dead:    o.dead.dirs,
+		digests: o.digests,
+		status:  &o.sealing,
+		log:     o.log,
+		large:   make(chan sealJob, 1024),
+	}
 }
 
 // loop implements [Outbox.SealLoop].

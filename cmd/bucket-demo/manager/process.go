@@ -54,7 +54,9 @@ type process struct {
 
 func newProcess(spec Spec, cfg Config, log *processLog) *process {
 	p := &process{
-		spec: spec, log: log, cancel: func() {},
+		spec:         spec,
+		log:          log,
+		cancel:       func() {},
 		stopTimeout:  cmp.Or(cfg.StopTimeout, 5*time.Second),
 		restartDelay: cmp.Or(cfg.RestartDelay, 3*time.Second),
 		status:       Process{Name: spec.Name, State: Stopped},

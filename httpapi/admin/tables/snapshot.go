@@ -76,9 +76,14 @@ func newSnapshot(table httpapi.Clusters, grants *grantIndex, changed <-chan stru
 	}
 	table.Grants = nil
 	s := &snapshot{
-		Clusters: table, changed: changed, grants: grants,
-		settings: map[string]digest{}, clusters: map[string]digest{}, collectors: map[string]digest{}, owned: map[clusterNode][]httpapi.ClusterCollector{},
-		encoded: sync.OnceValues(func() (*admin.Encoded, error) { return admin.Encode(table) }),
+		Clusters:   table,
+		changed:    changed,
+		grants:     grants,
+		settings:   map[string]digest{},
+		clusters:   map[string]digest{},
+		collectors: map[string]digest{},
+		owned:      map[clusterNode][]httpapi.ClusterCollector{},
+		encoded:    sync.OnceValues(func() (*admin.Encoded, error) { return admin.Encode(table) }),
 	}
 	head := table
 	head.Index, head.Clusters = 0, nil

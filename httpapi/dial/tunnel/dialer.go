@@ -97,8 +97,13 @@ func connectAt(ctx context.Context, access httpapi.Access, server string, d dial
 		query = "?" + queryLocal
 	}
 	conn, header, err := upgradeRequest{
-		access: access, server: server, timeout: d.Timeout, withToken: true, waiting: h.waiting, offersOuter: !h.local,
-		target: func(time.Duration) string { return pathTunnel + "/" + url.PathEscape(address) + query },
+		access:      access,
+		server:      server,
+		timeout:     d.Timeout,
+		withToken:   true,
+		waiting:     h.waiting,
+		offersOuter: !h.local,
+		target:      func(time.Duration) string { return pathTunnel + "/" + url.PathEscape(address) + query },
 	}.send(ctx)
 	if err != nil {
 		return nil, err

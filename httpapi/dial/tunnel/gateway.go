@@ -61,8 +61,10 @@ type Gateway struct {
 // NewGateway returns a Gateway. The caller must close it.
 func NewGateway(cfg GatewayConfig) *Gateway {
 	g := &Gateway{
-		cfg: cfg, others: siteFinder{access: cfg.Access},
-		sites: budget{total: maxTunnels, perHost: maxTunnelsPerHost}, callers: budget{total: maxTunnels, perHost: maxTunnelsPerHost},
+		cfg:     cfg,
+		others:  siteFinder{access: cfg.Access},
+		sites:   budget{total: maxTunnels, perHost: maxTunnelsPerHost},
+		callers: budget{total: maxTunnels, perHost: maxTunnelsPerHost},
 	}
 	g.parked.findElsewhere = g.findElsewhere
 	g.life, g.stop = context.WithCancel(context.Background())

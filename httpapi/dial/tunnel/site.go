@@ -186,7 +186,9 @@ func (l *gatewayLink) park(ctx context.Context) (*parking, error) {
 	}
 	interval := cfg.KeepAlive.Interval(cfg.Interval)
 	conn, _, err := upgradeRequest{
-		access: cfg.Access, server: hostPortOf(l.server), timeout: connectTimeout,
+		access:  cfg.Access,
+		server:  hostPortOf(l.server),
+		timeout: connectTimeout,
 		target: func(roundTrip time.Duration) string {
 			return fmt.Sprintf("%s?node=%s&every=%s&rtt=%dus", pathTunnel, cfg.NodeID, interval, roundTrip.Microseconds())
 		},

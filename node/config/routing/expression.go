@@ -37,9 +37,24 @@ type exprFacts struct {
 // loop or returns more text than it receives. Functions such as replace, repeat and join are
 // excluded because a few dozen nested calls can exhaust memory.
 var exprFunctions = map[string]bool{
-	"abs": true, "concat": true, "first": true, "hasPrefix": true, "hasSuffix": true, "indexOf": true,
-	"int": true, "last": true, "lastIndexOf": true, "len": true, "lower": true, "max": true, "min": true,
-	"split": true, "trim": true, "trimPrefix": true, "trimSuffix": true, "upper": true,
+	"abs":         true,
+	"concat":      true,
+	"first":       true,
+	"hasPrefix":   true,
+	"hasSuffix":   true,
+	"indexOf":     true,
+	"int":         true,
+	"last":        true,
+	"lastIndexOf": true,
+	"len":         true,
+	"lower":       true,
+	"max":         true,
+	"min":         true,
+	"split":       true,
+	"trim":        true,
+	"trimPrefix":  true,
+	"trimSuffix":  true,
+	"upper":       true,
 }
 
 // compileExpression parses and type-checks an expression. It rejects unbounded constructs.
@@ -79,7 +94,10 @@ func (e *expression) eval(f FileFacts) (clusters []fsm.ClusterName, err error) {
 		}
 	}()
 	value, err := expr.Run(e.program, exprFacts{
-		Name: f.Name, Size: f.Size, Ext: path.Ext(f.Name), Outbox: f.Outbox,
+		Name:   f.Name,
+		Size:   f.Size,
+		Ext:    path.Ext(f.Name),
+		Outbox: f.Outbox,
 	})
 	if err != nil {
 		return nil, exprError(err)

@@ -202,7 +202,13 @@ func recording(log *history.Log, kind history.Kind, picks func(httpapi.DeadFile)
 			return false
 		}
 		events = append(events, history.Event{
-			At: time.Now(), Kind: kind, Name: d.Name, ID: d.ID, Size: d.Size, Spool: d.Spool, Queue: outbox.QueueName(d.Cluster, d.Collector),
+			At:    time.Now(),
+			Kind:  kind,
+			Name:  d.Name,
+			ID:    d.ID,
+			Size:  d.Size,
+			Spool: d.Spool,
+			Queue: outbox.QueueName(d.Cluster, d.Collector),
 		})
 		if len(events) == 256 {
 			flush()

@@ -67,7 +67,12 @@ func listQuery(r *admin.Request) (f httpapi.DeadFilter, after string, limit int,
 		return f, after, limit, err
 	}
 	texts := map[string]*string{
-		"spool": &f.Spool, "collector": &f.Collector, "cluster": &f.Cluster, "code": &f.Code, "name": &f.Name, "after": &after,
+		"spool":     &f.Spool,
+		"collector": &f.Collector,
+		"cluster":   &f.Cluster,
+		"code":      &f.Code,
+		"name":      &f.Name,
+		"after":     &after,
 	}
 	for key := range q {
 		value := q.Get(key)

@@ -138,8 +138,20 @@ func (s *Search) addEvents() {
 // stepOf converts a history event to a step.
 func (s *Search) stepOf(e history.Event) httpapi.Step {
 	step := httpapi.Step{
-		At: Time(e.At), Step: string(e.Kind), Name: e.Name, PublishedAs: e.As, ID: e.ID, Size: &e.Size, SHA256: digestText(e.SHA), Spool: e.Spool, Queue: e.Queue,
-		To: e.To, Peer: cmp.Or(s.names[e.Peer], e.Peer), Attempts: e.Attempts, Reason: e.Reason, PossibleDuplicate: e.PossibleDuplicate,
+		At:                Time(e.At),
+		Step:              string(e.Kind),
+		Name:              e.Name,
+		PublishedAs:       e.As,
+		ID:                e.ID,
+		Size:              &e.Size,
+		SHA256:            digestText(e.SHA),
+		Spool:             e.Spool,
+		Queue:             e.Queue,
+		To:                e.To,
+		Peer:              cmp.Or(s.names[e.Peer], e.Peer),
+		Attempts:          e.Attempts,
+		Reason:            e.Reason,
+		PossibleDuplicate: e.PossibleDuplicate,
 	}
 	step.Retained = e.Retained && e.Kind == history.Delivered
 	step.SavedBytes, step.Superseded = e.Saved, e.Superseded

@@ -54,8 +54,11 @@ func OpenMounts(dataDir string) (*Mounts, error) {
 		return nil, err
 	}
 	return &Mounts{
-		host: mount.Inherited(), saved: saved, inherited: inherited,
-		opened: map[string]datadir.Directory{}, origins: map[string]mount.Origin{},
+		host:      mount.Inherited(),
+		saved:     saved,
+		inherited: inherited,
+		opened:    map[string]datadir.Directory{},
+		origins:   map[string]mount.Origin{},
 	}, nil
 }
 

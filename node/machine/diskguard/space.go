@@ -21,8 +21,12 @@ func SpaceAt(path string) Space {
 		return Space{}
 	}
 	return Space{
-		FreeBytes: sp.FreeBytes, SizeBytes: sp.TotalBytes, ReserveBytes: sp.Reserve(),
-		FreeInodes: sp.FreeInodes, Inodes: sp.TotalInodes, Shortage: sp.Shortage(sp.Reserve(), 0),
+		FreeBytes:    sp.FreeBytes,
+		SizeBytes:    sp.TotalBytes,
+		ReserveBytes: sp.Reserve(),
+		FreeInodes:   sp.FreeInodes,
+		Inodes:       sp.TotalInodes,
+		Shortage:     sp.Shortage(sp.Reserve(), 0),
 	}
 }
 

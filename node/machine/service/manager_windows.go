@@ -57,9 +57,11 @@ func (controlManager) State(context.Context) (state State, _ error) {
 		err = windows.QueryServiceConfig(s.Handle, &buffer.QUERY_SERVICE_CONFIG, 8<<10, &needed) // the documented maximum
 		actions, actionsErr := s.RecoveryActions()
 		state = State{
-			IsInstalled: true, IsAutomatic: buffer.StartType == mgr.StartAutomatic, RestartsErr: actionsErr,
-			IsRunning: status.State == svc.Running || status.State == svc.StartPending,
-			Restarts:  slices.ContainsFunc(actions, func(a mgr.RecoveryAction) bool { return a.Type == mgr.ServiceRestart }),
+			IsInstalled: true,
+			IsAutomatic: buffer.StartType == mgr.StartAutomatic,
+			RestartsErr: actionsErr,
+			IsRunning:   status.State == svc.Running || status.State == svc.StartPending,
+			Restarts:    slices.ContainsFunc(actions, func(a mgr.RecoveryAction) bool { return a.Type == mgr.ServiceRestart }),
 		}
 		return err
 	})
@@ -118,7 +120,10 @@ func register() error {
 	defer func() { _ = manager.Disconnect() }() // the handle is valid
 	args := []string{Paths().Program, "start", "--service", "--config", Paths().ConfigFile}
 	s, err := manager.CreateService(Name, args[0], mgr.Config{
-		DisplayName: "Bucket-Relay", Description: "Moves files between sites.", StartType: mgr.StartAutomatic, ErrorControl: mgr.ErrorNormal,
+		DisplayName:  "Bucket-Relay",
+		Description:  "Moves files between sites.",
+		StartType:    mgr.StartAutomatic,
+		ErrorControl: mgr.ErrorNormal,
 	}, args[1:]...)
 	if err == nil {
 		_ = s.Close() // the handle is valid

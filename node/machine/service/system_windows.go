@@ -29,8 +29,11 @@ var paths = sync.OnceValue(func() Layout {
 	programs, _ := windows.KnownFolderPath(windows.FOLDERID_ProgramFiles, 0)
 	state := filepath.Join(cmp.Or(data, `C:\ProgramData`), Name)
 	return Layout{
-		ConfigFile: filepath.Join(state, "relay.yaml"), DataDir: filepath.Join(state, "data"), LogFile: filepath.Join(state, "relay.log"),
-		BaseDir: filepath.VolumeName(state) + `\relay`, Program: filepath.Join(cmp.Or(programs, `C:\Program Files`), Name, Name+".exe"),
+		ConfigFile: filepath.Join(state, "relay.yaml"),
+		DataDir:    filepath.Join(state, "data"),
+		LogFile:    filepath.Join(state, "relay.log"),
+		BaseDir:    filepath.VolumeName(state) + `\relay`,
+		Program:    filepath.Join(cmp.Or(programs, `C:\Program Files`), Name, Name+".exe"),
 	}
 })
 

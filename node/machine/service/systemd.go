@@ -43,8 +43,10 @@ func (s systemd) State(ctx context.Context) (State, error) {
 	text, err := output(ctx, "systemctl", "show", "--property=UnitFileState,ActiveState,Restart", unitName)
 	has := func(property string) bool { return slices.Contains(strings.Fields(text), property) }
 	return State{
-		IsInstalled: true, IsAutomatic: has("UnitFileState=enabled"), IsRunning: has("ActiveState=active"),
-		Restarts: has("Restart=always") || has("Restart=on-failure"),
+		IsInstalled: true,
+		IsAutomatic: has("UnitFileState=enabled"),
+		IsRunning:   has("ActiveState=active"),
+		Restarts:    has("Restart=always") || has("Restart=on-failure"),
 	}, err
 }
 

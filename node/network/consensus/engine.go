@@ -81,9 +81,17 @@ func (p *Peer) openEngine(ctx context.Context, elected chan<- bool) (e *engine, 
 		return e, fmt.Errorf("open snapshot store: %w", err)
 	}
 	e.trans, err = wire.Open(ctx, wire.Config{
-		NodeID: p.cfg.NodeID, Listen: p.cfg.Listen, Advertise: p.cfg.Advertise, Network: p.cfg.Network,
-		NetworkID: p.networkID, Generation: p.cfg.Generation, Address: p.address, DisplayName: p.DisplayName,
-		Multiplier: p.cfg.Multiplier, Logger: p.log, RaftLogger: logger,
+		NodeID:      p.cfg.NodeID,
+		Listen:      p.cfg.Listen,
+		Advertise:   p.cfg.Advertise,
+		Network:     p.cfg.Network,
+		NetworkID:   p.networkID,
+		Generation:  p.cfg.Generation,
+		Address:     p.address,
+		DisplayName: p.DisplayName,
+		Multiplier:  p.cfg.Multiplier,
+		Logger:      p.log,
+		RaftLogger:  logger,
 	})
 	if err != nil {
 		return e, fmt.Errorf("listen for raft: %w", err)

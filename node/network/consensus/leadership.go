@@ -107,8 +107,13 @@ func (l leaderRaft) State() (voters.State, error) {
 	}
 	view := l.FSM().View()
 	s := voters.State{
-		NetworkID: view.NetworkID, Servers: servers, Index: index, Nodes: view.Nodes, Level: view.Level(),
-		Contacts: make(map[string]voters.Contact), Collecting: make(map[string]bool),
+		NetworkID:  view.NetworkID,
+		Servers:    servers,
+		Index:      index,
+		Nodes:      view.Nodes,
+		Level:      view.Level(),
+		Contacts:   make(map[string]voters.Contact),
+		Collecting: make(map[string]bool),
 	}
 	for _, cluster := range view.Table.Clusters {
 		for _, c := range cluster.Collectors {

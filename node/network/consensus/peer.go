@@ -68,12 +68,22 @@ func Open(ctx context.Context, cfg Config) (*Peer, error) {
 	p.machine = newMachine(fsm.New(), p.fail)
 	p.machine.contested = cfg.Contested
 	p.bootstrapper = &voters.Bootstrapper{
-		Self: cfg.NodeID, Expect: cfg.Expect, Members: cfg.Members, Ask: cfg.Ask, Logger: cfg.Logger,
-		HasState: p.hasState, NetworkID: p.networkID, Bootstrap: p.bootstrap, SetReason: p.status.setBootstrapReason,
+		Self:      cfg.NodeID,
+		Expect:    cfg.Expect,
+		Members:   cfg.Members,
+		Ask:       cfg.Ask,
+		Logger:    cfg.Logger,
+		HasState:  p.hasState,
+		NetworkID: p.networkID,
+		Bootstrap: p.bootstrap,
+		SetReason: p.status.setBootstrapReason,
 	}
 	p.loop = &voters.Loop{
-		Self: cfg.NodeID, Policy: voters.Policy{MaxVoters: cfg.MaxVoters, DeadAfter: cfg.DeadAfter},
-		Members: cfg.Members, Raft: leaderRaft{p}, Logger: cfg.Logger,
+		Self:    cfg.NodeID,
+		Policy:  voters.Policy{MaxVoters: cfg.MaxVoters, DeadAfter: cfg.DeadAfter},
+		Members: cfg.Members,
+		Raft:    leaderRaft{p},
+		Logger:  cfg.Logger,
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.close = onceClose(p.shutDown)

@@ -75,8 +75,12 @@ type entry struct {
 // NewBook returns an empty book for the member with the given name.
 func NewBook(server string, log *slog.Logger) *Book {
 	return &Book{
-		server: server, log: log, urgent: make(chan struct{}, 1), changed: make(chan struct{}),
-		entries: map[string]*entry{}, tunnels: map[string][]*runTunnel{},
+		server:  server,
+		log:     log,
+		urgent:  make(chan struct{}, 1),
+		changed: make(chan struct{}),
+		entries: map[string]*entry{},
+		tunnels: map[string][]*runTunnel{},
 	}
 }
 

@@ -75,8 +75,12 @@ func (u keyUsage) classify(s httpapi.Site, e entry, record httpapi.Token) keyedD
 		stored = e.Report.StoredKey
 	}
 	d := keyedDevice{DependentSite: httpapi.DependentSite{
-		Name: s.Name, NodeID: s.NodeID, Address: s.Address, Silent: s.Silent, Recorded: e.binding.Since,
-		Key: cmp.Or(e.TokenKey, stored, u.ring.IssuerOf(e.Token)),
+		Name:     s.Name,
+		NodeID:   s.NodeID,
+		Address:  s.Address,
+		Silent:   s.Silent,
+		Recorded: e.binding.Since,
+		Key:      cmp.Or(e.TokenKey, stored, u.ring.IssuerOf(e.Token)),
 	}}
 	grant, granted := u.table.Grant(e.Token)
 	if !granted && record.ID != "" {

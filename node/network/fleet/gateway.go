@@ -44,8 +44,13 @@ func NewGateway(cfg GatewayConfig) *Gateway {
 	g := &Gateway{cfg: cfg, clients: map[string]*httpapi.Client{}}
 	if cfg.Kind == config.KindMember {
 		g.tunnels = tunnel.NewGateway(tunnel.GatewayConfig{
-			NodeID: cfg.NodeID, Table: g.table, Members: cfg.Members, Endpoints: &g.endpoints,
-			Access: cfg.Outgoing, Authorize: cfg.Access.Authorize, Authenticates: keyring.IsClient,
+			NodeID:        cfg.NodeID,
+			Table:         g.table,
+			Members:       cfg.Members,
+			Endpoints:     &g.endpoints,
+			Access:        cfg.Outgoing,
+			Authorize:     cfg.Access.Authorize,
+			Authenticates: keyring.IsClient,
 		})
 	}
 	return g

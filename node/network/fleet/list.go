@@ -193,9 +193,17 @@ func machineNames(sites []httpapi.Site, machines []int) string {
 // site converts the entry, except for its condition and its collectors.
 func (e entry) site(name string, now time.Time) httpapi.Site {
 	s := httpapi.Site{
-		Name: name, NodeID: e.NodeID, Verified: name == e.TokenName, LastContact: e.Contact,
-		Silent: e.Silent || !e.Restored.IsZero(), Restored: e.Restored,
-		FirstSeen: e.FirstSeen, Address: e.Address, Server: e.Server, Token: e.Token, ClockOffsetS: e.ClockOffsetS,
+		Name:         name,
+		NodeID:       e.NodeID,
+		Verified:     name == e.TokenName,
+		LastContact:  e.Contact,
+		Silent:       e.Silent || !e.Restored.IsZero(),
+		Restored:     e.Restored,
+		FirstSeen:    e.FirstSeen,
+		Address:      e.Address,
+		Server:       e.Server,
+		Token:        e.Token,
+		ClockOffsetS: e.ClockOffsetS,
 	}
 	s.WorkerOf = e.WorkerOf
 	s.LastSent, s.LastReceived = timeOrNil(e.LastSent), timeOrNil(e.LastReceived)

@@ -151,7 +151,13 @@ func (w *Watcher) notice() httpapi.GenerationNotice {
 	id := w.state.id.Get()
 	p, _ := w.cfg.Member.Presence()
 	out := httpapi.GenerationNotice{
-		NodeID: id.NodeID, Name: id.Name, NetworkID: id.NetworkID, Generation: id.NetworkGeneration, HasLog: p.HasLog, HTTP: p.HTTP, Gossip: p.Gossip,
+		NodeID:     id.NodeID,
+		Name:       id.Name,
+		NetworkID:  id.NetworkID,
+		Generation: id.NetworkGeneration,
+		HasLog:     p.HasLog,
+		HTTP:       p.HTTP,
+		Gossip:     p.Gossip,
 	}
 	if id.IsSuperseded() {
 		out.Newer = &httpapi.NewerGeneration{Generation: id.Newer.Generation, Member: id.Newer.Member, HTTP: id.Newer.HTTP}

@@ -107,8 +107,13 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 // node is not a server.
 func recoveryOf(id datadir.Identity, in consensus.Inspection) (r Recovery, address string) {
 	r = Recovery{
-		NodeID: id.NodeID, Name: id.Name, NetworkID: cmp.Or(in.View.NetworkID, id.NetworkID),
-		LastIndex: in.LastIndex, LastTerm: in.LastTerm, Generation: id.NetworkGeneration, Servers: []RecoveryServer{},
+		NodeID:     id.NodeID,
+		Name:       id.Name,
+		NetworkID:  cmp.Or(in.View.NetworkID, id.NetworkID),
+		LastIndex:  in.LastIndex,
+		LastTerm:   in.LastTerm,
+		Generation: id.NetworkGeneration,
+		Servers:    []RecoveryServer{},
 	}
 	for _, s := range in.Servers {
 		if s.ID == id.NodeID {

@@ -105,8 +105,14 @@ func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat, names ht
 	}
 	for _, m := range c.Collectors {
 		one := SnapshotCollector{
-			ID: string(m.ID), Node: m.Node, Address: m.HostPort(), State: string(m.State), External: m.External, Tunnel: m.Tunneled(),
-			Name: names.Name(string(m.ID)), NodeName: names.Node(string(m.ID)),
+			ID:       string(m.ID),
+			Node:     m.Node,
+			Address:  m.HostPort(),
+			State:    string(m.State),
+			External: m.External,
+			Tunnel:   m.Tunneled(),
+			Name:     names.Name(string(m.ID)),
+			NodeName: names.Node(string(m.ID)),
 		}
 		if beat, ok := beats[m.ID]; ok {
 			one.LastBeat = &beat.Last

@@ -38,8 +38,12 @@ func (p *Poller) sendFarewell(ctx context.Context, c *httpapi.Client, left Remai
 	report.Sends = nil
 	report.Stages = nil
 	_, err := c.Watch(ctx, httpapi.Watch{
-		Site: p.nodeID, Tag: httpapi.SiteTagPrefix + "0", Base: new(httpapi.Clusters), // any tag permits a report
-		Serial: rand.Text()[:8], Report: &report, Every: p.beats.Announced(),
+		Site:   p.nodeID,
+		Tag:    httpapi.SiteTagPrefix + "0",
+		Base:   new(httpapi.Clusters), // any tag permits a report
+		Serial: rand.Text()[:8],
+		Report: &report,
+		Every:  p.beats.Announced(),
 	})
 	return err
 }

@@ -81,10 +81,15 @@ type Reporter struct {
 // NewReporter returns a Reporter for a site with the given heartbeat interval.
 func NewReporter(interval time.Duration, source Source) *Reporter {
 	return &Reporter{
-		interval: interval, source: source, early: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst), rerouted: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
-		bytes: rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes), retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
-		leftOut: rate.NewLimiter(rate.Every(leftOutInterval), leftOutBurst), totals: rate.NewLimiter(rate.Every(totalsInterval), totalsBurst),
+		interval: interval,
+		source:   source,
+		early:    rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		reshaped: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		rerouted: rate.NewLimiter(rate.Every(earlyInterval), earlyBurst),
+		bytes:    rate.NewLimiter(rate.Every(interval/bytesPerInterval), burstBytes),
+		retained: rate.NewLimiter(rate.Every(retainedInterval), retainedBurst),
+		leftOut:  rate.NewLimiter(rate.Every(leftOutInterval), leftOutBurst),
+		totals:   rate.NewLimiter(rate.Every(totalsInterval), totalsBurst),
 	}
 }
 
@@ -351,7 +356,9 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		if kept := s.Retained; retainedFilesLinger(s) {
 			one.Retained = httpapi.SiteRetained{Files: kept.Files, OldestS: int64(kept.OldestS), Failed: kept.Failed}
 			r.Retained = httpapi.SiteRetained{
-				Files: r.Retained.Files + kept.Files, OldestS: max(r.Retained.OldestS, one.Retained.OldestS), Failed: r.Retained.Failed + kept.Failed,
+				Files:   r.Retained.Files + kept.Files,
+				OldestS: max(r.Retained.OldestS, one.Retained.OldestS),
+				Failed:  r.Retained.Failed + kept.Failed,
 			}
 		}
 		for _, t := range s.Targets {

@@ -67,9 +67,17 @@ func NewTunnels(cfg TunnelsConfig) *Tunnels {
 	}
 	if settings.Tunnel {
 		t.site = tunnel.NewSite(tunnel.SiteConfig{
-			NodeID: cfg.NodeID, Servers: settings.Servers, Selector: selector, Access: cfg.Outgoing, Interval: settings.Heartbeat, Endpoints: t.endpoints,
-			KeepAlive: cfg.Network.KeepAlive(), Ready: cfg.Access.CertificateErr, Outage: cfg.Network.Outage, Resumed: cfg.Network.Resumed,
-			Logger: cfg.Logger.With("component", "tunnel"),
+			NodeID:    cfg.NodeID,
+			Servers:   settings.Servers,
+			Selector:  selector,
+			Access:    cfg.Outgoing,
+			Interval:  settings.Heartbeat,
+			Endpoints: t.endpoints,
+			KeepAlive: cfg.Network.KeepAlive(),
+			Ready:     cfg.Access.CertificateErr,
+			Outage:    cfg.Network.Outage,
+			Resumed:   cfg.Network.Resumed,
+			Logger:    cfg.Logger.With("component", "tunnel"),
 		})
 	}
 	return t

@@ -127,8 +127,12 @@ func startCollector(t *testing.T, cfg inbox.Config, wrap func(net.Listener) net.
 		worker = idleWorker{in}
 	}
 	handler := transfer.NewCollector(transfer.CollectorConfig{
-		ID: collectorID, Cluster: cluster, Worker: worker, Logger: slog.New(slog.DiscardHandler),
-		Network: func() string { return network }, Inbox: func() transfer.Inbox { return c.inbox },
+		ID:      collectorID,
+		Cluster: cluster,
+		Worker:  worker,
+		Logger:  slog.New(slog.DiscardHandler),
+		Network: func() string { return network },
+		Inbox:   func() transfer.Inbox { return c.inbox },
 	})
 	server := httptest.Server{Listener: wrap(transfer.Listener{Listener: c.listener})}
 	server.Config = listen.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

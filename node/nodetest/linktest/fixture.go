@@ -31,7 +31,8 @@ func NewOffer(name string, size int) link.Offer {
 	digest := spool.Digest(sha256.Sum256(content))
 	return link.Offer{
 		Arrival: spool.Arrival{Key: fmt.Sprintf("key-%x", seed[:8]), Name: name, Size: int64(size), Digest: &digest},
-		Cluster: cluster, Body: bytes.NewReader(content),
+		Cluster: cluster,
+		Body:    bytes.NewReader(content),
 	}
 }
 

@@ -164,7 +164,9 @@ func (c *conn) Progress() (_ dial.Progress, ok bool) {
 	defer c.net.mu.Unlock()
 	return dial.Progress{
 		RoundTrip:    max(2*delayLocked(c.local.host, c.remote.host), loopbackRoundTrip),
-		Acknowledged: c.acknowledged, SinceAck: time.Since(c.acknowledgedAt), Pending: c.unacknowledged > 0,
+		Acknowledged: c.acknowledged,
+		SinceAck:     time.Since(c.acknowledgedAt),
+		Pending:      c.unacknowledged > 0,
 	}, !c.closed
 }
 

@@ -93,5 +93,13 @@ func clone(template, dir string) error {
 }
 
 var isCode = map[string]bool{
-	".acm": true, ".cpl": true, ".dll": true, ".drv": true, ".exe": true, ".msstyles": true, ".nls": true, ".ocx": true, ".sys": true,
+	".acm":      true,
+	".cpl":      true,
+	".dll":      true,
+	".drv":      true,
+	".exe":      true,
+	".msstyles": true,
+	".nls":      true,
+	".ocx":      true,
+	".sys":      true,
 }

@@ -148,8 +148,10 @@ func (c *collector) recordResponse(r *request, now time.Time, stopping bool) {
 	}
 	c.failure = failure
 	c.schedule.Fail(now, schedule.Failure{
-		Policy: c.retryPolicy(failure, failure.Unavailable()), RetryAfter: failure.RetryAfter,
-		Unreachable: failure.Code == link.CodeUnreachable, Progressed: progressed(failure, r.took),
+		Policy:      c.retryPolicy(failure, failure.Unavailable()),
+		RetryAfter:  failure.RetryAfter,
+		Unreachable: failure.Code == link.CodeUnreachable,
+		Progressed:  progressed(failure, r.took),
 	})
 }
 

@@ -127,9 +127,14 @@ func (f *file) mobility() mobility {
 // forNextQueue returns the state that follows the file to another queue.
 func (f *file) forNextQueue() *file {
 	return &file{
-		attempts: f.attempts, blamed: f.blamed, mismatches: f.mismatches, code: f.code, reason: f.reason, damage: f.damage,
-		duplicate: f.duplicate || f.inDoubt(),
-		wasUnread: f.wasUnread,
+		attempts:   f.attempts,
+		blamed:     f.blamed,
+		mismatches: f.mismatches,
+		code:       f.code,
+		reason:     f.reason,
+		damage:     f.damage,
+		duplicate:  f.duplicate || f.inDoubt(),
+		wasUnread:  f.wasUnread,
 	}
 }
 

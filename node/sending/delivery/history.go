@@ -38,7 +38,14 @@ func (r *recorder) record(kind history.Kind, queue string, items []outbox.Item, 
 	events := make([]history.Event, len(items))
 	for i, it := range items {
 		events[i] = history.Event{
-			At: now, Kind: kind, Name: it.Name, ID: it.ID.String(), Size: it.Size, Spool: r.outbox, Queue: queue, Taken: it.Taken(),
+			At:    now,
+			Kind:  kind,
+			Name:  it.Name,
+			ID:    it.ID.String(),
+			Size:  it.Size,
+			Spool: r.outbox,
+			Queue: queue,
+			Taken: it.Taken(),
 		}
 		if complete != nil {
 			complete(i, &events[i])
@@ -60,10 +67,26 @@ func (r *recorder) delivered(req *request, now time.Time) {
 		}
 		receipt := &req.results[i].Receipt
 		e := history.Event{
-			At: now, Kind: history.Delivered, Name: f.item.Name, ID: receipt.ID, Size: f.item.Size, SHA: receipt.SHA256, Saved: f.patch.saved,
-			Spool: r.outbox, Queue: req.to.name, Peer: req.node, Taken: f.item.Taken(), Attempts: f.attempts, Reason: f.reason,
-			PossibleDuplicate: f.flagged, Repeated: receipt.Duplicate, Retained: req.retains(i), MTime: history.Seconds(f.item.MTime),
-			Superseded: receipt.Superseded, Winner: receipt.Winner, Worker: receipt.Load != nil,
+			At:                now,
+			Kind:              history.Delivered,
+			Name:              f.item.Name,
+			ID:                receipt.ID,
+			Size:              f.item.Size,
+			SHA:               receipt.SHA256,
+			Saved:             f.patch.saved,
+			Spool:             r.outbox,
+			Queue:             req.to.name,
+			Peer:              req.node,
+			Taken:             f.item.Taken(),
+			Attempts:          f.attempts,
+			Reason:            f.reason,
+			PossibleDuplicate: f.flagged,
+			Repeated:          receipt.Duplicate,
+			Retained:          req.retains(i),
+			MTime:             history.Seconds(f.item.MTime),
+			Superseded:        receipt.Superseded,
+			Winner:            receipt.Winner,
+			Worker:            receipt.Load != nil,
 		}
 		if receipt.PublishedAs != e.Name {
 			e.As = receipt.PublishedAs
@@ -104,7 +127,9 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 		return
 	}
 	kinds := map[spool.ProcessingState]history.Kind{
-		spool.ProcessingDone: history.Processed, spool.ProcessingFailed: history.Failed, spool.ProcessingDiscarded: history.Discarded,
+		spool.ProcessingDone:      history.Processed,
+		spool.ProcessingFailed:    history.Failed,
+		spool.ProcessingDiscarded: history.Discarded,
 	}
 	h := query.holder
 	events := make([]history.Event, 0, len(changes))
@@ -112,8 +137,16 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 		if kind, ok := kinds[c.to.State]; ok {
 			it := h.from.files.ItemOf(&c.file.RetainedFile)
 			events = append(events, history.Event{
-				At: now, Kind: kind, Name: it.Name, ID: h.keyOf(c.file), Size: it.Size,
-				Spool: r.outbox, Queue: h.to.name, Peer: query.target.node, Taken: it.Taken(), Reason: c.to.Reason,
+				At:     now,
+				Kind:   kind,
+				Name:   it.Name,
+				ID:     h.keyOf(c.file),
+				Size:   it.Size,
+				Spool:  r.outbox,
+				Queue:  h.to.name,
+				Peer:   query.target.node,
+				Taken:  it.Taken(),
+				Reason: c.to.Reason,
 			})
 		}
 	}

@@ -58,11 +58,21 @@ type queue struct {
 
 func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID, pause spool.Condition) *queue {
 	s := schedule.New[*file](schedule.Config{
-		MaxRequests: env.cfg.MaxConn, Rate: env.cfg.Rate, Ordered: env.outbox.Ordered(), Rand: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
+		MaxRequests: env.cfg.MaxConn,
+		Rate:        env.cfg.Rate,
+		Ordered:     env.outbox.Ordered(),
+		Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 	})
 	q := &queue{
-		env: env, uploader: u, cluster: cluster, id: id, name: outbox.QueueName(string(cluster), string(id)), wake: make(chan struct{}, 1),
-		pause: pause, schedule: s, collector: collector{id: id, log: env.cfg.Logger, schedule: s, unlistedSince: time.Now()},
+		env:       env,
+		uploader:  u,
+		cluster:   cluster,
+		id:        id,
+		name:      outbox.QueueName(string(cluster), string(id)),
+		wake:      make(chan struct{}, 1),
+		pause:     pause,
+		schedule:  s,
+		collector: collector{id: id, log: env.cfg.Logger, schedule: s, unlistedSince: time.Now()},
 		retention: retention{limit: MaxRetained, ordered: env.outbox.Ordered()},
 	}
 	q.retired = make(chan struct{})

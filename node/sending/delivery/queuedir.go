@@ -161,9 +161,13 @@ func (d *queueDir) deadLetter(ctx context.Context, files []*file) (kept []*file)
 	for i, f := range files {
 		expiredAfterRestart := f.item.FromEarlierRun && f.code == codeMaxAge // the earlier run may have sent it
 		reasons[i] = outbox.Reason{
-			Code: f.code, Reason: f.reason, Cluster: string(d.cluster), Collector: string(d.collector),
-			Pending: []string{string(d.collector)}, Attempts: f.attempts,
-			InDoubt: f.duplicate || f.inDoubt() || expiredAfterRestart,
+			Code:      f.code,
+			Reason:    f.reason,
+			Cluster:   string(d.cluster),
+			Collector: string(d.collector),
+			Pending:   []string{string(d.collector)},
+			Attempts:  f.attempts,
+			InDoubt:   f.duplicate || f.inDoubt() || expiredAfterRestart,
 		}
 		if f.isUnwritable() {
 			reasons[i].Obstacle = f.obstacle

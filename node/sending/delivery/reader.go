@@ -59,9 +59,14 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 	hasOwnReceipt := f.hasReceipt && !f.item.Shared() // the receipt of a shared file may belong to another queue
 	mayHaveRun := hasOwnReceipt && !f.wasUnread
 	o.Arrival = spool.Arrival{
-		Key: f.item.ID.String(), Name: f.item.Name, Size: src.Size(), MTime: f.item.MTime, Hops: spool.HopsOf(tag),
-		Position: src.Position(), PossibleDuplicate: f.duplicate || mayHaveRun || spool.PossibleDuplicate(tag),
-		IDSeed: spool.OnwardSeed(tag),
+		Key:               f.item.ID.String(),
+		Name:              f.item.Name,
+		Size:              src.Size(),
+		MTime:             f.item.MTime,
+		Hops:              spool.HopsOf(tag),
+		Position:          src.Position(),
+		PossibleDuplicate: f.duplicate || mayHaveRun || spool.PossibleDuplicate(tag),
+		IDSeed:            spool.OnwardSeed(tag),
 	}
 	if !schedule.IsLarge(src.Size()) {
 		release, err = r.readSmall(&o, src)

@@ -25,7 +25,8 @@ func (r *request) watchRecovery(o link.Offer) io.ReaderAt {
 		return o.Body
 	}
 	return &watchedBody{
-		ReaderAt: o.Body, firstRead: sync.OnceValue(time.Now),
+		ReaderAt:  o.Body,
+		firstRead: sync.OnceValue(time.Now),
 		onProgress: sync.OnceFunc(func() {
 			r.to.updateCollector(func(c *collector) {
 				if c.failure == r.failure && c.generation == r.generation {

@@ -51,10 +51,20 @@ type request struct {
 func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueDir, period *sendPeriod) *request {
 	c := &q.collector
 	r := &request{
-		Request: scheduled, env: q.env, from: from, to: q, toStandIn: from != q.dir, period: period,
-		link: c.link, generation: c.generation, node: c.node, legacy: c.legacy,
-		hasEarlierWatermarks: c.hasEarlierWatermarks, failure: c.failure, receipts: c.receipts,
-		hasFollowUps: q.worker.hasFollowUps(),
+		Request:              scheduled,
+		env:                  q.env,
+		from:                 from,
+		to:                   q,
+		toStandIn:            from != q.dir,
+		period:               period,
+		link:                 c.link,
+		generation:           c.generation,
+		node:                 c.node,
+		legacy:               c.legacy,
+		hasEarlierWatermarks: c.hasEarlierWatermarks,
+		failure:              c.failure,
+		receipts:             c.receipts,
+		hasFollowUps:         q.worker.hasFollowUps(),
 	}
 	q.worker.keepOffered(r)
 	return r

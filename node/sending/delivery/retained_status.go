@@ -61,8 +61,11 @@ func (rt *retention) fileStatusLocked(id spool.ID) (s FileStatus, ok bool) {
 		if i, found := h.search(id); found {
 			f := h.files[i]
 			return FileStatus{
-				Condition: h.condition(), Claimed: h.from.files.ItemOf(&f.RetainedFile).Since,
-				Retained: true, Holder: h.to.name, Processing: f.state(),
+				Condition:  h.condition(),
+				Claimed:    h.from.files.ItemOf(&f.RetainedFile).Since,
+				Retained:   true,
+				Holder:     h.to.name,
+				Processing: f.state(),
 			}, true
 		}
 	}

@@ -204,16 +204,31 @@ func (r *router) others(q *queue, now time.Time) (cl fsm.Cluster, ids []fsm.Coll
 }
 
 func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
-	return intake.Reason{Kind: intake.UnknownCluster, Code: intake.CodeUnknownCluster, Cluster: string(c), Text: "cluster " + string(c) + " is unknown",
-		Remedy: "correct the cluster's name in the rules and reload, or add an inbox for that cluster"}
+	return intake.Reason{
+		Kind:    intake.UnknownCluster,
+		Code:    intake.CodeUnknownCluster,
+		Cluster: string(c),
+		Text:    "cluster " + string(c) + " is unknown",
+		Remedy:  "correct the cluster's name in the rules and reload, or add an inbox for that cluster",
+	}
 }
 
 func reasonNoCollectors(c fsm.ClusterName) intake.Reason {
-	return intake.Reason{Kind: intake.NoCollector, Code: "no-collectors", Cluster: string(c), Text: "cluster " + string(c) + " has no inboxes",
-		Remedy: "add an inbox for that cluster, or change the rules and reload"}
+	return intake.Reason{
+		Kind:    intake.NoCollector,
+		Code:    "no-collectors",
+		Cluster: string(c),
+		Text:    "cluster " + string(c) + " has no inboxes",
+		Remedy:  "add an inbox for that cluster, or change the rules and reload",
+	}
 }
 
 func reasonAllDraining(c fsm.ClusterName) intake.Reason {
-	return intake.Reason{Kind: intake.NoCollector, Code: intake.CodeDraining, Cluster: string(c), Text: "all inboxes of cluster " + string(c) + " are draining",
-		Remedy: "add another inbox for that cluster"}
+	return intake.Reason{
+		Kind:    intake.NoCollector,
+		Code:    intake.CodeDraining,
+		Cluster: string(c),
+		Text:    "all inboxes of cluster " + string(c) + " are draining",
+		Remedy:  "add another inbox for that cluster",
+	}
 }

@@ -105,8 +105,12 @@ func (u *Uploader) Status() []QueueStatus {
 	for _, uq := range u.router.unassigned {
 		depth := uq.files.Depth()
 		all = append(all, QueueStatus{
-			Name: uq.files.Name(), Cluster: uq.cluster, Depth: depth, Condition: uq.conditionLocked(&u.router, depth), HasDirectory: true,
-			Late: uq.lateLocked(&u.router, depth.Oldest),
+			Name:         uq.files.Name(),
+			Cluster:      uq.cluster,
+			Depth:        depth,
+			Condition:    uq.conditionLocked(&u.router, depth),
+			HasDirectory: true,
+			Late:         uq.lateLocked(&u.router, depth.Oldest),
 		})
 	}
 	slices.SortFunc(all, func(a, b QueueStatus) int { return cmp.Compare(a.Name, b.Name) })
@@ -151,8 +155,16 @@ func (q *queue) status() QueueStatus {
 	defer q.mu.Unlock()
 	c := &q.collector
 	s := QueueStatus{
-		Name: q.name, Cluster: q.cluster, Collector: q.id, State: q.stateLocked(), Address: c.endpoint.Address, Code: c.failureCode(),
-		InFlight: q.schedule.FilesInFlight(), Limit: q.schedule.Limit(), AtLeastOnce: c.legacy, Totals: q.totals,
+		Name:        q.name,
+		Cluster:     q.cluster,
+		Collector:   q.id,
+		State:       q.stateLocked(),
+		Address:     c.endpoint.Address,
+		Code:        c.failureCode(),
+		InFlight:    q.schedule.FilesInFlight(),
+		Limit:       q.schedule.Limit(),
+		AtLeastOnce: c.legacy,
+		Totals:      q.totals,
 	}
 	s.NodeName, s.Token = q.nodeNameLocked(), c.token
 	s.Totals.Failures = maps.Clone(s.Totals.Failures)

@@ -163,8 +163,11 @@ func (uq *unassignedQueue) expire() error {
 		isOld := func(it outbox.Item) bool { return time.Since(it.AgedFrom) >= maxAge }
 		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
 		uq.files.Return(slices.DeleteFunc(items, isOld)...)
-		reasons := slices.Repeat([]outbox.Reason{{Code: codeMaxAge, Cluster: string(uq.cluster),
-			Reason: "older than max_age (" + maxAge.String() + "); no inbox of the cluster was available"}}, len(old))
+		reasons := slices.Repeat([]outbox.Reason{{
+			Code:    codeMaxAge,
+			Cluster: string(uq.cluster),
+			Reason:  "older than max_age (" + maxAge.String() + "); no inbox of the cluster was available",
+		}}, len(old))
 		left, deadErr := uq.files.DeadLetter(uq.env.ctx, old, reasons)
 		uq.env.events.deadLetters(uq.files.Name(), old, reasons, left)
 		uq.files.Return(left...)

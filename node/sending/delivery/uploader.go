@@ -52,13 +52,22 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 	}
 	u := &Uploader{
 		environment: environment{
-			cfg: cfg, outbox: ob, ctx: ctx, reader: newReader(), patcher: newPatcher(ob.Versions(), cfg.Logger),
-			events: &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
+			cfg:     cfg,
+			outbox:  ob,
+			ctx:     ctx,
+			reader:  newReader(),
+			patcher: newPatcher(ob.Versions(), cfg.Logger),
+			events:  &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
 		},
-		openLink: open, cancel: cancel, queues: map[string]*queue{},
+		openLink: open,
+		cancel:   cancel,
+		queues:   map[string]*queue{},
 		router: router{
-			unassigned: map[fsm.ClusterName]*unassignedQueue{}, known: map[fsm.ClusterName][]*queue{}, ordered: ob.Ordered(), outboxKey: ob.SpoolID().String(),
-			balancers: map[fsm.ClusterName]*balancer{},
+			unassigned: map[fsm.ClusterName]*unassignedQueue{},
+			known:      map[fsm.ClusterName][]*queue{},
+			ordered:    ob.Ordered(),
+			outboxKey:  ob.SpoolID().String(),
+			balancers:  map[fsm.ClusterName]*balancer{},
 		},
 	}
 	u.startSendWindow()
@@ -106,8 +115,13 @@ func (u *Uploader) SetRoutes(r Routes) {
 			listed[q] = true
 			u.router.listed[name] = append(u.router.listed[name], q)
 			entry := tableEntry{
-				listed: true, draining: c.State == fsm.StateDraining, node: c.Node, token: c.Token, endpoint: link.EndpointOf(network, c),
-				mode: routing.ModeOf(cl.Mode), failoverAfter: failoverAfterOf(cl),
+				listed:        true,
+				draining:      c.State == fsm.StateDraining,
+				node:          c.Node,
+				token:         c.Token,
+				endpoint:      link.EndpointOf(network, c),
+				mode:          routing.ModeOf(cl.Mode),
+				failoverAfter: failoverAfterOf(cl),
 			}
 			q.updateCollector(func(c *collector) { c.setEntry(entry, u.openLink, now) })
 		}

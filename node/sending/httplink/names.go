@@ -32,11 +32,17 @@ func checkName(caps link.Capabilities, o link.Offer) error {
 	case caps.Legacy && (isExtended(name) || len(transfer.LegacyName(name)) > maxLegacyNameBytes):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeLegacyName, Detail: "the Node.js collector cannot store a file under this name"}
 	case !caps.ExtendedNames && isExtended(name):
-		return &link.Error{Outcome: link.Refused, Code: link.CodeNoExtendedNames,
-			Detail: "the inbox runs an older version, which rejects direction marks and names of more than 200 bytes"}
+		return &link.Error{
+			Outcome: link.Refused,
+			Code:    link.CodeNoExtendedNames,
+			Detail:  "the inbox runs an older version, which rejects direction marks and names of more than 200 bytes",
+		}
 	case !caps.DeepPaths && isDeep(name):
-		return &link.Error{Outcome: link.Refused, Code: link.CodeNoDeepPaths,
-			Detail: fmt.Sprintf("the inbox runs an older version, which rejects paths with more than %d directories", spool.BasicDepth)}
+		return &link.Error{
+			Outcome: link.Refused,
+			Code:    link.CodeNoDeepPaths,
+			Detail:  fmt.Sprintf("the inbox runs an older version, which rejects paths with more than %d directories", spool.BasicDepth),
+		}
 	}
 	return nil
 }

@@ -59,8 +59,12 @@ func (h *Hold) enterGenerationLocked() {
 // startLocked replaces the record. The open gaps of an earlier hold stay, with the start of their period.
 func (h *Hold) startLocked() {
 	next := record{
-		Version: recordVersion, Generation: h.generation, Started: time.Now().UTC().Truncate(time.Second), LacksSites: true,
-		Awaited: map[string]awaitedInbox{}, Gaps: map[fsm.CollectorID]gap{},
+		Version:    recordVersion,
+		Generation: h.generation,
+		Started:    time.Now().UTC().Truncate(time.Second),
+		LacksSites: true,
+		Awaited:    map[string]awaitedInbox{},
+		Gaps:       map[fsm.CollectorID]gap{},
 	}
 	if len(h.record.Gaps) > 0 {
 		next.Started = h.record.Started

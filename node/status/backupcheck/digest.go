@@ -65,8 +65,11 @@ func digestsOf(view fsm.View) map[string]string {
 		tokens = append(tokens, t.ID)
 	}
 	return map[string]string{
-		kindSites: digest(view.Table.Grants), kindTokens: digest(tokens), kindRevocations: digest(view.Table.Revoked),
-		kindClusters: digest(clusters), kindInboxes: digest(inboxes),
+		kindSites:       digest(view.Table.Grants),
+		kindTokens:      digest(tokens),
+		kindRevocations: digest(view.Table.Revoked),
+		kindClusters:    digest(clusters),
+		kindInboxes:     digest(inboxes),
 	}
 }
 

@@ -102,10 +102,20 @@ func observe(id string, p status.Problem) observation {
 	}
 	return observation{
 		Event: Event{
-			ID: id, Status: reported, Kind: string(p.Kind), Name: p.Name, Reason: p.Reason, Remedy: p.Remedy, Files: p.Files, Since: p.Since.UTC(),
-			Deadline: p.Deadline.UTC(), Code: p.Code, Detail: p.Detail,
+			ID:       id,
+			Status:   reported,
+			Kind:     string(p.Kind),
+			Name:     p.Name,
+			Reason:   p.Reason,
+			Remedy:   p.Remedy,
+			Files:    p.Files,
+			Since:    p.Since.UTC(),
+			Deadline: p.Deadline.UTC(),
+			Code:     p.Code,
+			Detail:   p.Detail,
 		},
-		alarming: p.Alarming, absent: p.Absent,
+		alarming: p.Alarming,
+		absent:   p.Absent,
 	}
 }
 

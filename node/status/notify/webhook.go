@@ -49,8 +49,14 @@ type webhook struct {
 func (n *Notifier) newWebhook(position int, settings config.Webhook) *webhook {
 	known := n.store.load(settings)
 	return &webhook{
-		n: n, settings: settings, name: config.WebhookName(position), stopped: make(chan struct{}), wake: make(chan struct{}, 1),
-		problems: newTracker(known), journal: newJournal(known), limiter: rate.NewLimiter(rate.Every(messageInterval), messageBurst),
+		n:        n,
+		settings: settings,
+		name:     config.WebhookName(position),
+		stopped:  make(chan struct{}),
+		wake:     make(chan struct{}, 1),
+		problems: newTracker(known),
+		journal:  newJournal(known),
+		limiter:  rate.NewLimiter(rate.Every(messageInterval), messageBurst),
 	}
 }
 

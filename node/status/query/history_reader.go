@@ -33,18 +33,22 @@ func (r HistoryReader) Page(ctx context.Context, f httpapi.HistoryFilter, after 
 	}
 	names := r.NodeNames()
 	isReceiver := receiverFilter(f.To, names)
-	page, err := r.History.Deliveries(ctx, history.Selection{Since: f.Since, Until: f.Until, Matches: func(e history.Event) bool {
-		if e.Repeated && e.Taken.Before(f.Since) { // the file may have been published before the period; its collector knows when
-			return false
-		}
-		if f.To != "" { // the caller may know a receiver that this node cannot name
-			if d := r.deliveryOf(e, names); d.Receiver != "" && !isReceiver(d) {
+	page, err := r.History.Deliveries(ctx, history.Selection{
+		Since: f.Since,
+		Until: f.Until,
+		Matches: func(e history.Event) bool {
+			if e.Repeated && e.Taken.Before(f.Since) { // the file may have been published before the period; its collector knows when
 				return false
 			}
-		}
-		isInCluster := f.Cluster == "" || strings.HasPrefix(e.Queue, f.Cluster+"@")
-		return isInCluster && matchesEitherName(pattern, e.Name, e.As)
-	}}, after, limit)
+			if f.To != "" { // the caller may know a receiver that this node cannot name
+				if d := r.deliveryOf(e, names); d.Receiver != "" && !isReceiver(d) {
+					return false
+				}
+			}
+			isInCluster := f.Cluster == "" || strings.HasPrefix(e.Queue, f.Cluster+"@")
+			return isInCluster && matchesEitherName(pattern, e.Name, e.As)
+		},
+	}, after, limit)
 	switch {
 	case errors.Is(err, history.ErrCursor):
 		return out, fmt.Errorf("%w: after: want the field next of the previous page", httpapi.ErrInvalid)
@@ -131,9 +135,19 @@ func coverageGap(requested, begins time.Time) string {
 
 func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) httpapi.Delivery {
 	d := httpapi.Delivery{
-		Time: e.At.UTC(), Name: e.Name, PublishedAs: e.As, Size: e.Size, Sender: r.Name, SenderVerified: true, ID: e.ID, RecordedBy: r.Name,
-		PossibleDuplicate: e.PossibleDuplicate, Retained: e.Retained, Repeated: e.Retained && e.Repeated, Superseded: e.Superseded,
-		TakenOver: e.TakenOver,
+		Time:              e.At.UTC(),
+		Name:              e.Name,
+		PublishedAs:       e.As,
+		Size:              e.Size,
+		Sender:            r.Name,
+		SenderVerified:    true,
+		ID:                e.ID,
+		RecordedBy:        r.Name,
+		PossibleDuplicate: e.PossibleDuplicate,
+		Retained:          e.Retained,
+		Repeated:          e.Retained && e.Repeated,
+		Superseded:        e.Superseded,
+		TakenOver:         e.TakenOver,
 	}
 	d.Cluster, d.Collector, _ = strings.Cut(e.Queue, "@")
 	d.ReceiverID = e.Peer

@@ -21,9 +21,13 @@ type Member struct {
 
 // Members returns this node and then the given other members. It sends no request.
 func (h *History) Members(others []network.Other) []Member {
-	all := []Member{{Name: h.Name, NodeID: h.NodeID, Page: func(ctx context.Context, f httpapi.HistoryFilter, after string) (httpapi.HistoryPage, string) {
-		return h.ownPage(ctx, f, after, httpapi.MaxHistoryPage)
-	}}}
+	all := []Member{{
+		Name:   h.Name,
+		NodeID: h.NodeID,
+		Page: func(ctx context.Context, f httpapi.HistoryFilter, after string) (httpapi.HistoryPage, string) {
+			return h.ownPage(ctx, f, after, httpapi.MaxHistoryPage)
+		},
+	}}
 	for _, other := range others {
 		all = append(all, remoteMember(other))
 	}
@@ -32,7 +36,8 @@ func (h *History) Members(others []network.Other) []Member {
 
 func remoteMember(other network.Other) Member {
 	return Member{
-		Name: other.Name, NodeID: other.NodeID,
+		Name:   other.Name,
+		NodeID: other.NodeID,
 		Page: func(ctx context.Context, f httpapi.HistoryFilter, after string) (httpapi.HistoryPage, string) {
 			f, matches := withoutBraces(f)
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {

@@ -14,8 +14,12 @@ import (
 // scope read.
 func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 	all := []page.NodeReport{{
-		Name: o.cfg.Name, NodeID: o.cfg.NodeID, Status: o.cfg.Reporter.Status(),
-		Spools: o.cfg.Reporter.Spools().Spools, Queues: o.cfg.Reporter.Queues().Queues, Activity: o.cfg.Activity(),
+		Name:     o.cfg.Name,
+		NodeID:   o.cfg.NodeID,
+		Status:   o.cfg.Reporter.Status(),
+		Spools:   o.cfg.Reporter.Spools().Spools,
+		Queues:   o.cfg.Reporter.Queues().Queues,
+		Activity: o.cfg.Activity(),
 		Problems: o.cfg.Reporter.Problems().Problems,
 	}}
 	if o.cfg.IsClient {

@@ -208,8 +208,12 @@ func (u *failedFiles) status() RetryStatus {
 	}
 	f := u.byAge.Front().Value.(*failedFile)
 	return RetryStatus{
-		Files: len(u.files), Oldest: connector.Truncate(f.path, maxRetryTextBytes), Since: f.since.Unix(), LastLine: f.lastLine,
-		Reason: connector.Truncate(f.failure.Reason, maxRetryTextBytes), Remedy: connector.Truncate(f.failure.Remedy, maxRetryTextBytes),
+		Files:    len(u.files),
+		Oldest:   connector.Truncate(f.path, maxRetryTextBytes),
+		Since:    f.since.Unix(),
+		LastLine: f.lastLine,
+		Reason:   connector.Truncate(f.failure.Reason, maxRetryTextBytes),
+		Remedy:   connector.Truncate(f.failure.Remedy, maxRetryTextBytes),
 	}
 }
 

@@ -27,10 +27,14 @@ const lostRemedy = "; `dead retry` makes the sender deliver the file again, if t
 const placeholderRemedy = lostRemedy + "; a retry removes this dead letter in any case, so send a file from `send` or curl again yourself"
 
 var (
-	whyInputLost = Why{Code: codeInputLost,
-		Reason: "the command removed its input, and bucket-relay or the machine stopped before the command had succeeded" + placeholderRemedy}
-	whyOutputLost = Why{Code: codeOutputLost,
-		Reason: "the output may not have been delivered, because its outbox was removed, replaced or copied; mount or restore the outbox if it still exists" + placeholderRemedy}
+	whyInputLost = Why{
+		Code:   codeInputLost,
+		Reason: "the command removed its input, and bucket-relay or the machine stopped before the command had succeeded" + placeholderRemedy,
+	}
+	whyOutputLost = Why{
+		Code:   codeOutputLost,
+		Reason: "the output may not have been delivered, because its outbox was removed, replaced or copied; mount or restore the outbox if it still exists" + placeholderRemedy,
+	}
 )
 
 // placeholder returns the dead letter for a lost file. Its ID is derived from the tracking id, so a

@@ -181,10 +181,13 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 		ready = intake.Rename // only a collector creates numbered files
 	}
 	r.finder = intake.New(intake.Config{
-		Selection: selectionOf(s.root, cfg.Subdirectories),
-		Ready:     ready,
-		Poller:    cfg.Poller,
-		Watch:     true, Moved: r.signalMoved, Settle: cfg.seams.second, Grace: cfg.seams.second / 20,
+		Selection:    selectionOf(s.root, cfg.Subdirectories),
+		Ready:        ready,
+		Poller:       cfg.Poller,
+		Watch:        true,
+		Moved:        r.signalMoved,
+		Settle:       cfg.seams.second,
+		Grace:        cfg.seams.second / 20,
 		SettleUnseen: cfg.seams.second, // a collector publishes only complete files
 		Bounds:       cfg.seams.bounds,
 	}.Defaults(), s.root, slog.New(slog.DiscardHandler))

@@ -97,8 +97,12 @@ func (c *chain) reportWaiting() (w WaitingOutputs) {
 	if f, n := c.oldest(); n > 0 {
 		d := c.diagnosis
 		w = WaitingOutputs{
-			Files: n, Oldest: connector.Truncate(f.note.path, maxChainPathBytes), Since: f.since.Unix(), HeldAt: d.heldAt.Unix(),
-			Reason: connector.Truncate(d.reason, maxChainTextBytes), Remedy: connector.Truncate(d.remedy, maxChainTextBytes),
+			Files:  n,
+			Oldest: connector.Truncate(f.note.path, maxChainPathBytes),
+			Since:  f.since.Unix(),
+			HeldAt: d.heldAt.Unix(),
+			Reason: connector.Truncate(d.reason, maxChainTextBytes),
+			Remedy: connector.Truncate(d.remedy, maxChainTextBytes),
 		}
 	}
 	c.update(func(s *ChainStatus) { s.Waiting = w })

@@ -84,8 +84,14 @@ type DeadLetter struct {
 // describe returns the dead letter in a source's directory, whose content has the given size.
 func (f deadFile) describe(dir disk.Dir, e manifestEntry, size int64) DeadLetter {
 	d := DeadLetter{
-		Name: e.Name, Source: e.source, Size: size, Code: "fetch-" + string(f.cause), At: time.UnixMicro(f.at).UTC(), Path: filepath.Join(dir.Path(), f.name()),
-		file: f, isLost: size == 0 && (f.cause == vanished || f.cause == interrupted),
+		Name:   e.Name,
+		Source: e.source,
+		Size:   size,
+		Code:   "fetch-" + string(f.cause),
+		At:     time.UnixMicro(f.at).UTC(),
+		Path:   filepath.Join(dir.Path(), f.name()),
+		file:   f,
+		isLost: size == 0 && (f.cause == vanished || f.cause == interrupted),
 	}
 	_, _ = hex.Decode(d.ID.Spool[:], []byte(shortHash(filepath.Base(dir.Path())))) // it is hexadecimal
 	d.ID.Epoch, _ = strconv.ParseUint(shortHash(f.name())[:16], 16, 64)

@@ -226,7 +226,8 @@ func (d *download) settle(result error, hasWritten bool) (err error) {
 		disk.Crash(disk.PointFetchWhole)
 	case errors.Is(result, remote.ErrDoubtful) && d.repeatsDeadLetter():
 		return cmp.Or[error](d.dir.Remove(d.staged.name()), &remote.Failure{
-			Cause: remote.Damaged, Reason: result.Error() + ", and has the same content as its dead letter",
+			Cause:  remote.Damaged,
+			Reason: result.Error() + ", and has the same content as its dead letter",
 			Remedy: "ask the partner to upload the file again" + excludeRemedy,
 		})
 	case errors.Is(result, remote.ErrDoubtful):

@@ -54,8 +54,12 @@ type leftFile struct {
 func (f *fetcher) list(ctx context.Context) error {
 	f.listings++
 	l := &listing{
-		number: f.listings, began: time.Now(), fresh: map[string]candidate{}, doneFiles: map[string]remote.Version{}, left: map[string]leftFile{},
-		isStrict: f.cfg.removes() || f.cfg.mayBeMailbox(),
+		number:    f.listings,
+		began:     time.Now(),
+		fresh:     map[string]candidate{},
+		doneFiles: map[string]remote.Version{},
+		left:      map[string]leftFile{},
+		isStrict:  f.cfg.removes() || f.cfg.mayBeMailbox(),
 	}
 	var enter func(string) bool
 	if f.cfg.Subdirectories {
@@ -75,7 +79,8 @@ func (f *fetcher) list(ctx context.Context) error {
 		}
 		if max(len(l.fresh), len(l.doneFiles), len(l.left), len(f.failures.files)) > maxFiles {
 			return &remote.Failure{
-				Cause: remote.Unsupported, Reason: fmt.Sprintf("%s has more than %d new files", f.cfg.location, maxFiles),
+				Cause:  remote.Unsupported,
+				Reason: fmt.Sprintf("%s has more than %d new files", f.cfg.location, maxFiles),
 				Remedy: "fetch or skip a part of them with --match, or use one `fetch` for each subdirectory",
 			}
 		}
@@ -205,7 +210,8 @@ func (f *fetcher) explainOutdated(ctx context.Context) error {
 		isListedAsRecorded := r != nil && r.covers(v, true) && r.versionListed == f.listing.number
 		if isListedAsNew || isListedAsRecorded {
 			f.fail(v, &remote.Failure{
-				Cause: remote.Conflict, Reason: "the server lists the file, but reports it as changed or missing when it is requested",
+				Cause:  remote.Conflict,
+				Reason: "the server lists the file, but reports it as changed or missing when it is requested",
 				Remedy: "ask the partner to upload it under another name" + excludeRemedy,
 			})
 		} else if isFresh {

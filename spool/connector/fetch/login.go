@@ -20,9 +20,13 @@ type rejectedLogin struct {
 }
 
 func (r rejectedLogin) failure() *remote.Failure {
-	return &remote.Failure{Cause: r.Cause, Reason: r.Reason, Remedy: fmt.Sprintf(
-		"%s; to avoid a ban, --once does not log in again before %s UTC, unless a credential file is changed or touched",
-		r.Remedy, r.Since.Add(connector.LoginPause).UTC().Format(time.TimeOnly))}
+	return &remote.Failure{
+		Cause:  r.Cause,
+		Reason: r.Reason,
+		Remedy: fmt.Sprintf(
+			"%s; to avoid a ban, --once does not log in again before %s UTC, unless a credential file is changed or touched",
+			r.Remedy, r.Since.Add(connector.LoginPause).UTC().Format(time.TimeOnly)),
+	}
 }
 
 // describeFiles returns a hash of the paths and modification times of files. It omits their content, because other

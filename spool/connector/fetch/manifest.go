@@ -98,7 +98,8 @@ func readManifest(dir disk.Dir, number int, visit func(manifestEntry)) error {
 		v := remote.Version{Size: p.number(), ModTime: time.Unix(p.number(), 0).UTC(), Name: p.quoted(), ETag: p.quoted()}
 		if p.failed {
 			return &remote.Failure{
-				Reason: filepath.Join(dir.Path(), manifestName(number)) + " was written by a newer version of bucket-relay", Remedy: "upgrade bucket-relay",
+				Reason: filepath.Join(dir.Path(), manifestName(number)) + " was written by a newer version of bucket-relay",
+				Remedy: "upgrade bucket-relay",
 			}
 		}
 		visit(manifestEntry{v, source, number})

@@ -193,7 +193,8 @@ func (f *fetcher) withdraw(file dueFile, moveErr error) error {
 		return f.abandon(earlierFile{file.staged, f.stage.manifests.entries[file.staged.id], file.length}, rejected)
 	}
 	f.fail(file.Version, &remote.Failure{
-		Cause: remote.Rejected, Reason: "cannot move the file into the outbox: " + disk.RootCauseText(moveErr),
+		Cause:  remote.Rejected,
+		Reason: "cannot move the file into the outbox: " + disk.RootCauseText(moveErr),
 		Remedy: "give this user write access to the file's directory in " + f.cfg.Out + ", and use a local file system that allows its name",
 	})
 	return nil

@@ -79,7 +79,8 @@ func (f *fetcher) reportUnremovable() {
 			continue
 		}
 		f.fail(r.Version, &remote.Failure{
-			Cause: remote.Conflict, Reason: reason,
+			Cause:  remote.Conflict,
+			Reason: reason,
 			Remedy: "to fetch it again, ask the partner to give it a new time or name; otherwise remove it from the server",
 		})
 	}

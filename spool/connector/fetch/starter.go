@@ -28,8 +28,13 @@ type starter struct {
 
 func (f *fetcher) newStarter() *starter {
 	return &starter{
-		cfg: &f.cfg, store: f.store, stage: f.stage, lastManifest: f.stage.manifests.last(), prepared: map[string]bool{},
-		started: make(chan *download, maxAhead+f.cfg.Parallel), finished: make(chan struct{}, 1),
+		cfg:          &f.cfg,
+		store:        f.store,
+		stage:        f.stage,
+		lastManifest: f.stage.manifests.last(),
+		prepared:     map[string]bool{},
+		started:      make(chan *download, maxAhead+f.cfg.Parallel),
+		finished:     make(chan struct{}, 1),
 	}
 }
 

@@ -51,7 +51,8 @@ func (f *fetcher) transfer(ctx context.Context, versions []remote.Version) error
 func (f *fetcher) mayDownload(v remote.Version) bool {
 	if err := spool.CheckPath(v.Name); err != nil {
 		f.fail(v, &remote.Failure{
-			Cause: remote.Rejected, Reason: "an outbox does not accept the file: " + err.Error(),
+			Cause:  remote.Rejected,
+			Reason: "an outbox does not accept the file: " + err.Error(),
 			Remedy: "ask the partner to rename it" + excludeRemedy + " '" + patternFor(v.Name) + "'",
 		})
 		return false
@@ -101,7 +102,9 @@ func (f *fetcher) publishInOrder(downloads <-chan *download, await func(*downloa
 		case failure != nil && f.cfg.Ordered:
 			f.failures.holdingBack = d.Version
 			return cmp.Or[error](flush(), &remote.Failure{
-				Cause: failure.Cause, Reason: fmt.Sprintf("%q holds back the later files: %s", d.Name, failure.Reason), Remedy: failure.Remedy + excludeRemedy,
+				Cause:  failure.Cause,
+				Reason: fmt.Sprintf("%q holds back the later files: %s", d.Name, failure.Reason),
+				Remedy: failure.Remedy + excludeRemedy,
 			})
 		case failure != nil:
 			f.fail(d.Version, failure)

@@ -71,7 +71,8 @@ func Describe(server string, err error) *Failure {
 		return DescribeNetworkError(server, err)
 	}
 	return &Failure{
-		Cause: Unexpected, Reason: fmt.Sprintf("unexpected error from %s: %.300s", server, disk.RootCauseText(err)),
+		Cause:  Unexpected,
+		Reason: fmt.Sprintf("unexpected error from %s: %.300s", server, disk.RootCauseText(err)),
 		Remedy: "check that the URL names the right server and protocol, and ask the server's operator to check its log",
 	}
 }
@@ -89,7 +90,8 @@ func DescribeNetworkError(server string, err error) *Failure {
 		why = "no response"
 	}
 	return &Failure{
-		Cause: Unreachable, Reason: fmt.Sprintf("%s is unreachable (%s)", server, why),
+		Cause:  Unreachable,
+		Reason: fmt.Sprintf("%s is unreachable (%s)", server, why),
 		Remedy: "if this persists, check the address, the network and the server",
 	}
 }

@@ -39,7 +39,12 @@ func (s *SkipWriter) Skip(v remote.Version) error {
 	t := &s.pending
 	t.Entries = append(t.Entries, Entry{Seq: t.Head, Name: v.Name, At: time.Now().UnixMilli(), Lane: LaneSkipped})
 	t.addRecord(Record{
-		Key: SumOf(v.Name), Digest: ProvisionalDigest(v), Stamp: Stamp(etag), Size: v.Size, Version: t.Head, IsSkipped: true,
+		Key:       SumOf(v.Name),
+		Digest:    ProvisionalDigest(v),
+		Stamp:     Stamp(etag),
+		Size:      v.Size,
+		Version:   t.Head,
+		IsSkipped: true,
 	})
 	t.Head++
 	if len(t.Entries) < BatchFiles {

@@ -64,8 +64,14 @@ func parseTable(text string) (t table, _ error) {
 			return nil, fmt.Errorf("invalid line %q", line)
 		}
 		t = append(t, entry{
-			id: f[0], parent: f[1], device: f[2], root: unescape.Replace(f[3]), point: unescape.Replace(f[4]),
-			fsType: fs[0], source: fs[1], options: fs[2],
+			id:      f[0],
+			parent:  f[1],
+			device:  f[2],
+			root:    unescape.Replace(f[3]),
+			point:   unescape.Replace(f[4]),
+			fsType:  fs[0],
+			source:  fs[1],
+			options: fs[2],
 		})
 	}
 	if len(t) == 0 {

@@ -113,9 +113,13 @@ func edit(dir *os.File, name string, kind Kind, change func(old, access ACL, _ f
 			}
 			return old.write(f, kind)
 		}
-		done = Edit{Path: filepath.Join(dir.Name(), name), Gained: gained, Undo: func() error {
-			return WithDir(dir.Name(), func(reopened *os.File) error { return withEntry(reopened, name, restore) })
-		}}
+		done = Edit{
+			Path:   filepath.Join(dir.Name(), name),
+			Gained: gained,
+			Undo: func() error {
+				return WithDir(dir.Name(), func(reopened *os.File) error { return withEntry(reopened, name, restore) })
+			},
+		}
 		return nil
 	})
 	return done, err

@@ -246,9 +246,12 @@ func (r *findState) done() bool {
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
 	f.checker.contentBytes = 0
 	r := &findState{
-		ctx: ctx, maxReady: max, checksLeft: f.cfg.Bounds.Checks,
-		names: map[string]struct{}{}, contentBytes: &f.checker.contentBytes,
-		admit: func(file File) File { return f.cfg.enforce(file, admit(file)) },
+		ctx:          ctx,
+		maxReady:     max,
+		checksLeft:   f.cfg.Bounds.Checks,
+		names:        map[string]struct{}{},
+		contentBytes: &f.checker.contentBytes,
+		admit:        func(file File) File { return f.cfg.enforce(file, admit(file)) },
 	}
 	if f.watch != nil {
 		f.watch.drain()

@@ -136,7 +136,9 @@ func Unclaimable(err error) Reason {
 		return InUse
 	}
 	return Reason{
-		Kind: failedClaim, Code: CodeUnclaimable, Text: "cannot be claimed: " + disk.RootCauseText(err),
+		Kind:     failedClaim,
+		Code:     CodeUnclaimable,
+		Text:     "cannot be claimed: " + disk.RootCauseText(err),
 		Remedy:   diskRemedy(err, "give the node's user permission to move the files, and check the disk for errors and free space"),
 		Rejected: disk.IsNotPermitted(err) || disk.IsCrossDevice(err),
 	}

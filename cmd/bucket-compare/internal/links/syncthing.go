@@ -50,7 +50,11 @@ type syncthingDevice struct {
 func startSyncthing(b *testbed) error {
 	centre := &syncthingDevice{Name: "centre", Host: b.link.Centre, Folder: b.Path(inboxDir), FolderType: "receiveonly", PeerAddress: "dynamic"}
 	site := &syncthingDevice{
-		Name: "site", Host: b.link.Site, Folder: b.Path(outboxDir), FolderType: "sendonly", PeerAddress: "tcp://" + wan.CentreAddress + ":22000",
+		Name:        "site",
+		Host:        b.link.Site,
+		Folder:      b.Path(outboxDir),
+		FolderType:  "sendonly",
+		PeerAddress: "tcp://" + wan.CentreAddress + ":22000",
 	}
 	centre.Peer, site.Peer = site, centre
 	if err := errors.Join(centre.generateID(b), site.generateID(b)); err != nil {

@@ -24,7 +24,11 @@ const (
 func treeWorkloads(files int, window time.Duration) []*workload {
 	firstCopy := func(name string, files int) *workload {
 		return &workload{
-			name: name, title: "First copy of " + count(files, "file"), profile: wan.Broadband(), class: machineBound, copies: true,
+			name:    name,
+			title:   "First copy of " + count(files, "file"),
+			profile: wan.Broadband(),
+			class:   machineBound,
+			copies:  true,
 			format: func(r result) string {
 				return fmt.Sprintf("%.1f s (%.1f MB)%s", r.took.Seconds(), r.bytes/1e6, r.detail)
 			},
@@ -32,7 +36,10 @@ func treeWorkloads(files int, window time.Duration) []*workload {
 		}
 	}
 	return []*workload{firstCopy("tree", files), firstCopy("tree-large", 10*files), {
-		name: "tree-new", title: "One new file beside " + count(files, "file"), profile: wan.LTE(), copies: true,
+		name:    "tree-new",
+		title:   "One new file beside " + count(files, "file"),
+		profile: wan.LTE(),
+		copies:  true,
 		format: func(r result) string {
 			return fmt.Sprintf("%.1f kB (%.1f s)%s", r.bytes/1e3, r.took.Seconds(), r.detail)
 		},

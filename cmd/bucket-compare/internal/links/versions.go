@@ -19,8 +19,11 @@ type versionsFunc func(b *testbed, rows int) (first, second []byte, err error)
 // newVersion delivers a file and then replaces it. Its result is the IP bytes of the second version.
 func newVersion(title string, rows int, generate versionsFunc) *workload {
 	return &workload{
-		name: "versions", title: title, profile: wan.LTE(), replaces: true,
-		format: func(r result) string { return fmt.Sprintf("%.1f kB", r.bytes/1e3) },
+		name:     "versions",
+		title:    title,
+		profile:  wan.LTE(),
+		replaces: true,
+		format:   func(r result) string { return fmt.Sprintf("%.1f kB", r.bytes/1e3) },
 		measure: func(b *testbed) (result, error) {
 			first, second, err := generate(b, rows)
 			if err != nil {

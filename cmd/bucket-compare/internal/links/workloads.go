@@ -108,8 +108,11 @@ func backlog(name, title string, p wan.Profile, files int, generate func() []wan
 func trickle(unit string, interval, window time.Duration) *workload {
 	n := max(1, int(window/interval))
 	return &workload{
-		name: unit, title: fmt.Sprintf("One reading per %s, %s", unit, count(n, "time")), profile: wan.LTE(), class: steady,
-		format: func(r result) string { return fmt.Sprintf("%.0f bytes each (%d ms)", r.bytes, r.took.Milliseconds()) },
+		name:    unit,
+		title:   fmt.Sprintf("One reading per %s, %s", unit, count(n, "time")),
+		profile: wan.LTE(),
+		class:   steady,
+		format:  func(r result) string { return fmt.Sprintf("%.0f bytes each (%d ms)", r.bytes, r.took.Milliseconds()) },
 		measure: func(b *testbed) (result, error) {
 			files := wan.Readings(1, n)
 			if err := b.stage(files); err != nil {
@@ -134,8 +137,11 @@ func trickle(unit string, interval, window time.Duration) *workload {
 // underestimate it: the window begins just after a tool's first heartbeat, and ends before one.
 func idle(window time.Duration) *workload {
 	return &workload{
-		name: "idle", title: fmt.Sprintf("Idle for %.0f s", window.Seconds()), profile: wan.LTE(), class: steady,
-		format: func(r result) string { return fmt.Sprintf("%.2f MB per day", r.bytes/1e6) },
+		name:    "idle",
+		title:   fmt.Sprintf("Idle for %.0f s", window.Seconds()),
+		profile: wan.LTE(),
+		class:   steady,
+		format:  func(r result) string { return fmt.Sprintf("%.2f MB per day", r.bytes/1e6) },
 		measure: func(b *testbed) (result, error) {
 			const samples = 600
 			var days, bytes []float64

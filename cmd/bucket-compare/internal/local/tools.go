@@ -50,7 +50,9 @@ func quickStartTool() *tool {
 func relayTools() []*tool {
 	return []*tool{
 		{
-			name: "the same without encryption or a tunnel", powerCut: "the same", backlog: "the same",
+			name:     "the same without encryption or a tunnel",
+			powerCut: "the same",
+			backlog:  "the same",
 		}, {
 			name:     "best durable copy, in one process",
 			powerCut: "no loss",
@@ -69,12 +71,14 @@ func otherTools() []*tool {
 			name:     "NSQ, unencrypted",
 			powerCut: "loses confirmed messages that are in memory, and recently written files",
 			backlog:  "10,000 in memory, the rest on disk until it is full; then publishing fails",
-			transfer: nsqTransfer(false), largest: largestNSQ,
+			transfer: nsqTransfer(false),
+			largest:  largestNSQ,
 		}, {
 			name:     "NSQ, consumer syncs",
 			powerCut: "loses confirmed messages that are in memory",
 			backlog:  "the same",
-			transfer: nsqTransfer(true), largest: largestNSQ,
+			transfer: nsqTransfer(true),
+			largest:  largestNSQ,
 		}, {
 			name:     "NATS JetStream with TLS",
 			powerCut: "can lose confirmed messages of the last 2 minutes, and recently written files",

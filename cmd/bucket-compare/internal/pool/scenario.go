@@ -23,22 +23,31 @@ type scenario struct {
 func scenarios(job time.Duration) []scenario {
 	failure := func(title string, event func(*trial) error) scenario {
 		return scenario{
-			title: title, backlog: 60, paces: []time.Duration{job, job},
-			event: event, eventAt: 5*job + job/2,
-			later: 20, interval: 2 * job,
-			ideal: 75 * job, // the second worker finishes 5 jobs
+			title:    title,
+			backlog:  60,
+			paces:    []time.Duration{job, job},
+			event:    event,
+			eventAt:  5*job + job/2,
+			later:    20,
+			interval: 2 * job,
+			ideal:    75 * job, // the second worker finishes 5 jobs
 		}
 	}
 	return []scenario{
 		failure("a worker's machine is destroyed", func(t *trial) error { return t.machines[2].destroy() }),
 		failure("only the worker's program is killed", func(t *trial) error { return t.machines[2].killWorker() }),
 		{
-			title: "one worker is ten times slower", backlog: 55, paces: []time.Duration{job, 10 * job},
-			ideal: 50 * job, // the second worker finishes 5 jobs
+			title:   "one worker is ten times slower",
+			backlog: 55,
+			paces:   []time.Duration{job, 10 * job},
+			ideal:   50 * job, // the second worker finishes 5 jobs
 		}, {
-			title: "the second worker joins late", backlog: 70, paces: []time.Duration{job},
-			event: func(t *trial) error { return t.startWorker(t.machines[2], job) }, eventAt: 10 * job,
-			ideal: 40 * job, // the second worker finishes 30 jobs
+			title:   "the second worker joins late",
+			backlog: 70,
+			paces:   []time.Duration{job},
+			event:   func(t *trial) error { return t.startWorker(t.machines[2], job) },
+			eventAt: 10 * job,
+			ideal:   40 * job, // the second worker finishes 30 jobs
 		},
 	}
 }

@@ -71,11 +71,22 @@ func Collect(s Source) (Archive, error) {
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return Archive{}, err
 	}
-	return Archive{Snapshot: s.Snapshot, OmittedRecords: omitted, Manifest: Manifest{
-		Version: formatVersion, Saved: time.Now().UTC().Truncate(time.Second), Name: cfg.Name, NodeID: s.NodeID, Raft: s.Raft,
-		Config: cfg.File, DataDir: cfg.DataDir, Units: units, Listen: withoutEmpty([]string{cfg.Raft, cfg.Gossip}),
-		Entries: slices.SortedFunc(maps.Values(c.entries), func(a, b Entry) int { return strings.Compare(a.Path, b.Path) }),
-	}}, nil
+	return Archive{
+		Snapshot:       s.Snapshot,
+		OmittedRecords: omitted,
+		Manifest: Manifest{
+			Version: formatVersion,
+			Saved:   time.Now().UTC().Truncate(time.Second),
+			Name:    cfg.Name,
+			NodeID:  s.NodeID,
+			Raft:    s.Raft,
+			Config:  cfg.File,
+			DataDir: cfg.DataDir,
+			Units:   units,
+			Listen:  withoutEmpty([]string{cfg.Raft, cfg.Gossip}),
+			Entries: slices.SortedFunc(maps.Values(c.entries), func(a, b Entry) int { return strings.Compare(a.Path, b.Path) }),
+		},
+	}, nil
 }
 
 func withoutEmpty(paths []string) []string {

@@ -26,8 +26,12 @@ type Machine struct {
 // thisMachine describes the machine and the file system of dir.
 func thisMachine(dir string) Machine {
 	m := Machine{
-		Cores: runtime.NumCPU(), Kernel: outputOf("uname", "-sr"), Platform: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version(),
-		Dir: dir, FileSystem: fileSystemOf(dir),
+		Cores:      runtime.NumCPU(),
+		Kernel:     outputOf("uname", "-sr"),
+		Platform:   runtime.GOOS + "/" + runtime.GOARCH,
+		Go:         runtime.Version(),
+		Dir:        dir,
+		FileSystem: fileSystemOf(dir),
 	}
 	if runtime.GOOS == "darwin" {
 		m.CPU = outputOf("sysctl", "-n", "machdep.cpu.brand_string")

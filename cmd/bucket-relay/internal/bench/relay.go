@@ -50,8 +50,11 @@ type relay struct {
 // newRelay creates the directories in dir and writes the configuration of both nodes.
 func newRelay(dir string, ordered bool, collectorSettings string) (*relay, error) {
 	r := &relay{
-		dir: dir, source: filepath.Join(dir, "source"), outbox: filepath.Join(dir, "outbox"),
-		queue: filepath.Join(dir, "outbox", ".relay", "queues", "inbox@inbox_1"), inbox: filepath.Join(dir, "inbox"),
+		dir:      dir,
+		source:   filepath.Join(dir, "source"),
+		outbox:   filepath.Join(dir, "outbox"),
+		queue:    filepath.Join(dir, "outbox", ".relay", "queues", "inbox@inbox_1"),
+		inbox:    filepath.Join(dir, "inbox"),
 		consumed: filepath.Join(dir, "consumed"),
 	}
 	if err := errors.Join(os.Mkdir(r.source, 0o750), os.Mkdir(r.outbox, 0o750), os.Mkdir(r.inbox, 0o750), os.Mkdir(r.consumed, 0o750)); err != nil {

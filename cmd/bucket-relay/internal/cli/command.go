@@ -41,7 +41,12 @@ func LocalCommand(cmd *cobra.Command, run func(context.Context, *Call) error) *c
 		defer stop()
 		context.AfterFunc(ctx, stop) // restore the default handling of interrupts
 		return run(ctx, &Call{
-			Cmd: cmd, Args: args, JSON: *asJSON, Stdin: cmd.InOrStdin(), Stdout: cmd.OutOrStdout(), Stderr: cmd.ErrOrStderr(),
+			Cmd:    cmd,
+			Args:   args,
+			JSON:   *asJSON,
+			Stdin:  cmd.InOrStdin(),
+			Stdout: cmd.OutOrStdout(),
+			Stderr: cmd.ErrOrStderr(),
 		})
 	}
 	return cmd

@@ -36,8 +36,13 @@ type System struct {
 // DefaultConfig returns the configuration for this machine.
 func DefaultConfig(version string) Config {
 	return Config{
-		Dir: os.TempDir(), Version: version, ConfigDir: filepath.Dir(service.Paths().ConfigFile),
-		System: thisSystem(), OpenDir: disk.Open, FileSystemOf: disk.FileSystemOf, Service: service.Local().State,
+		Dir:          os.TempDir(),
+		Version:      version,
+		ConfigDir:    filepath.Dir(service.Paths().ConfigFile),
+		System:       thisSystem(),
+		OpenDir:      disk.Open,
+		FileSystemOf: disk.FileSystemOf,
+		Service:      service.Local().State,
 	}
 }
 

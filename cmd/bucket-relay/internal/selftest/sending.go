@@ -103,10 +103,20 @@ func (t testbed) copySample(ctx context.Context, stateDir string) error {
 		return spool.Matches{IsFresh: true}, nil
 	}
 	copier := copydir.New(copydir.Config{
-		Dir: t.dir, Intake: t.readiness(), Outbox: box, Copies: copies, Enqueue: box.Enqueue, BufferBytes: 1 << 20,
-		OpenSource: t.OpenDir, OpenOutbox: disk.Open, Logger: slog.New(slog.DiscardHandler),
-		TakeOver: emptyInbox, Verify: emptyInbox,
-		MountPoint: unknown, Origin: unknown, MountsBelow: func(string) []string { return nil },
+		Dir:         t.dir,
+		Intake:      t.readiness(),
+		Outbox:      box,
+		Copies:      copies,
+		Enqueue:     box.Enqueue,
+		BufferBytes: 1 << 20,
+		OpenSource:  t.OpenDir,
+		OpenOutbox:  disk.Open,
+		Logger:      slog.New(slog.DiscardHandler),
+		TakeOver:    emptyInbox,
+		Verify:      emptyInbox,
+		MountPoint:  unknown,
+		Origin:      unknown,
+		MountsBelow: func(string) []string { return nil },
 	}, copydir.Routes{Admit: admit, Targets: map[string][]string{sampleQueue: {sampleQueue}}})
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup

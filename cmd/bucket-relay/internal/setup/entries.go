@@ -131,8 +131,9 @@ func (c *Change) addOutbox(s Spool, a Addition) error {
 			return err
 		}
 		found = []config.Uploader{{
-			Spool:   cmp.Or(s.Path, filepath.Join(a.Dir, config.OutDir, s.Cluster)),
-			Archive: c.Next.Managed.Archive, Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories,
+			Spool:          cmp.Or(s.Path, filepath.Join(a.Dir, config.OutDir, s.Cluster)),
+			Archive:        c.Next.Managed.Archive,
+			Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories,
 		}}
 	}
 	for _, old := range found {

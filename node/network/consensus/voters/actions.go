@@ -115,7 +115,8 @@ func (s *situation) additions() []Action {
 			continue
 		}
 		actions = append(actions, Action{
-			Step: AddNonvoter, Server: Server{ID: id, Address: m.Raft},
+			Step:   AddNonvoter,
+			Server: Server{ID: id, Address: m.Raft},
 			Reason: "the node is a candidate for voter",
 		})
 	}

@@ -52,8 +52,14 @@ type situation struct {
 // the derived fields.
 func newSituation(now time.Time, self string, policy Policy, members []Member, state State) *situation {
 	s := &situation{
-		State: state, policy: policy, now: now, self: self, members: members,
-		member: make(map[string]Member), server: make(map[string]Server), node: make(map[string]fsm.Node),
+		State:   state,
+		policy:  policy,
+		now:     now,
+		self:    self,
+		members: members,
+		member:  make(map[string]Member),
+		server:  make(map[string]Server),
+		node:    make(map[string]fsm.Node),
 	}
 	for _, m := range members {
 		s.member[m.ID] = m

@@ -67,11 +67,19 @@ func listen(ctx context.Context, cfg Config) (*stream, error) {
 		host = cfg.Advertise
 	}
 	return &stream{
-		listener: ln, network: cfg.Network, addr: address(net.JoinHostPort(host, port)),
-		self: cfg.NodeID, networkID: cfg.NetworkID, generation: cmp.Or[Generation](cfg.Generation, firstGeneration{}),
-		timeout: cfg.scale(dialTimeout), log: cfg.Logger, name: cfg.displayName,
-		isWorking: func(string) bool { return false }, extension: cfg.scale(requestTimeout),
-		conns: make(map[net.Conn]struct{}), replied: make(map[string]reply),
+		listener:   ln,
+		network:    cfg.Network,
+		addr:       address(net.JoinHostPort(host, port)),
+		self:       cfg.NodeID,
+		networkID:  cfg.NetworkID,
+		generation: cmp.Or[Generation](cfg.Generation, firstGeneration{}),
+		timeout:    cfg.scale(dialTimeout),
+		log:        cfg.Logger,
+		name:       cfg.displayName,
+		isWorking:  func(string) bool { return false },
+		extension:  cfg.scale(requestTimeout),
+		conns:      make(map[net.Conn]struct{}),
+		replied:    make(map[string]reply),
 	}, nil
 }
 

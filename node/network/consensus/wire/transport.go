@@ -123,8 +123,13 @@ func Open(ctx context.Context, cfg Config) (*Transport, error) {
 	})
 	inner.TimeoutScale = 16 << 10 // the receiver writes a snapshot to disk before it responds
 	t := &Transport{
-		cfg: cfg, inner: inner, stream: s, contacts: contacts{log: cfg.Logger, name: cfg.displayName},
-		requests: make(chan raft.RPC), closing: make(chan struct{}), closed: make(chan struct{}),
+		cfg:      cfg,
+		inner:    inner,
+		stream:   s,
+		contacts: contacts{log: cfg.Logger, name: cfg.displayName},
+		requests: make(chan raft.RPC),
+		closing:  make(chan struct{}),
+		closed:   make(chan struct{}),
 	}
 	t.ballot.hold = t.holdElection
 	s.isWorking = t.isWorking

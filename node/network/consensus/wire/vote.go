@@ -57,7 +57,10 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, ar
 		return err
 	}
 	request := t.newVoteRequest(id, addr, &raft.RequestVoteRequest{
-		RPCHeader: args.RPCHeader, Term: args.Term, LastLogIndex: args.LastLogIndex, LastLogTerm: args.LastLogTerm,
+		RPCHeader:    args.RPCHeader,
+		Term:         args.Term,
+		LastLogIndex: args.LastLogIndex,
+		LastLogTerm:  args.LastLogTerm,
 	})
 	due := t.ballot.grantPreVote(args, string(id), request, (*local).Quorum())
 	for _, send := range due {

@@ -47,8 +47,11 @@ func newS3Server(t testing.TB, root, address string) *Server {
 		}
 		missing := filepath.Join(t.TempDir(), "missing")
 		for name, value := range map[string]string{
-			"AWS_ACCESS_KEY_ID": AccessKey, "AWS_SECRET_ACCESS_KEY": SecretKey, "AWS_REGION": "us-east-1",
-			"AWS_CONFIG_FILE": missing, "AWS_SHARED_CREDENTIALS_FILE": missing,
+			"AWS_ACCESS_KEY_ID":           AccessKey,
+			"AWS_SECRET_ACCESS_KEY":       SecretKey,
+			"AWS_REGION":                  "us-east-1",
+			"AWS_CONFIG_FILE":             missing,
+			"AWS_SHARED_CREDENTIALS_FILE": missing,
 		} {
 			must(t, os.Setenv(name, value))
 		}
@@ -65,7 +68,8 @@ func (s *Server) putObject(t testing.TB, name, content string) {
 	t.Helper()
 	sum := sha256.Sum256([]byte(content))
 	_, err := s.client(t).PutObject(t.Context(), "orders", "in/"+name, strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{
-		DisableContentSha256: true, UserMetadata: map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
+		DisableContentSha256: true,
+		UserMetadata:         map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
 	})
 	must(t, err)
 }
@@ -90,7 +94,9 @@ func (s *Server) PutParts(t testing.TB, name string, parts ...string) {
 func (s *Server) client(t testing.TB) *minio.Core {
 	t.Helper()
 	client, err := minio.NewCore(s.Address, &minio.Options{
-		Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), Region: "us-east-1", Transport: &http.Transport{DisableKeepAlives: true},
+		Creds:     credentials.NewStaticV4(AccessKey, SecretKey, ""),
+		Region:    "us-east-1",
+		Transport: &http.Transport{DisableKeepAlives: true},
 	})
 	must(t, err)
 	return client

@@ -73,7 +73,8 @@ func confirmAmazon(cfg Config) error {
 		return &remote.Failure{Cause: remote.Missing, Reason: err.Error(), Remedy: "check the AWS variables and files of `each` or `fetch`"}
 	case s.endpoint.configured != nil:
 		return &remote.Failure{
-			Cause: remote.Missing, Reason: "the AWS profile now selects " + s.endpoint.configured.Host + ", but it selected Amazon S3 at the start",
+			Cause:  remote.Missing,
+			Reason: "the AWS profile now selects " + s.endpoint.configured.Host + ", but it selected Amazon S3 at the start",
 			Remedy: "restart `each` or `fetch`",
 		}
 	}

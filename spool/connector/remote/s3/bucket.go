@@ -79,7 +79,8 @@ func (b *Bucket) deliver(ctx context.Context, f *remote.File) (string, error) {
 	for _, name := range f.Names() {
 		if len(b.prefix)+len(name) > maxKeyBytes {
 			return "", &remote.Failure{
-				Cause: remote.Rejected, Reason: fmt.Sprintf("the prefix and the name are longer than %d bytes", maxKeyBytes),
+				Cause:  remote.Rejected,
+				Reason: fmt.Sprintf("the prefix and the name are longer than %d bytes", maxKeyBytes),
 				Remedy: "use a shorter prefix, or send the file again with a shorter name",
 			}
 		}
@@ -161,7 +162,8 @@ func (b *Bucket) ownerOfTaken(ctx context.Context, o object) (owner, error) {
 	switch who, err := b.client.ownerOf(ctx, o); {
 	case statusOf(err) == http.StatusForbidden:
 		return noOwner, &remote.Failure{
-			Cause: remote.Conflict, Reason: "an object has the name, and the credentials may not read it to see whether it is this file",
+			Cause:  remote.Conflict,
+			Reason: "an object has the name, and the credentials may not read it to see whether it is this file",
 			Remedy: "allow them s3:GetObject below the prefix",
 		}
 	case statusOf(err) == http.StatusBadRequest: // only one of the two has a key provided by the customer

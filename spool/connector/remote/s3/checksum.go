@@ -160,7 +160,8 @@ func (s *Source) confirmChecksum(ctx context.Context, v remote.Version, c *check
 		}
 	}
 	f := &remote.Failure{
-		Cause: remote.Damaged, Reason: "the content from " + s.client.host() + " does not match the object's " + c.algorithm,
+		Cause:  remote.Damaged,
+		Reason: "the content from " + s.client.host() + " does not match the object's " + c.algorithm,
 		Remedy: "if this persists, ask the partner to upload the object again, and check any proxy on the way",
 	}
 	if c.algorithm == etagAlgorithm {

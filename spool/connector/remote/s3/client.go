@@ -60,8 +60,11 @@ func newClient(cfg Config, bucket string) (*client, settings, error) {
 	}
 	s.endpoint.bucket = bucket
 	c := &client{
-		endpoint: s.endpoint, headers: h, transport: transport, timeout: cmp.Or(cfg.ProgressTimeout, defaultProgressTimeout),
-		creds: credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: transport}),
+		endpoint:  s.endpoint,
+		headers:   h,
+		transport: transport,
+		timeout:   cmp.Or(cfg.ProgressTimeout, defaultProgressTimeout),
+		creds:     credentials.New(&provider{instanceRole: cfg.InstanceRole, transport: transport}),
 	}
 	c.route.Store(new(s.endpoint.start(s.region)))
 	return c, s, nil

@@ -79,7 +79,8 @@ func (p profile) retrieve(cc *credentials.CredContext) (v credentials.Value, err
 	for _, name := range []string{"role_arn", "web_identity_token_file", "login_session"} {
 		if p.settings[name] != "" {
 			return v, &remote.Failure{
-				Cause: remote.Credentials, Reason: fmt.Sprintf("the AWS profile %s has %s, which bucket-relay does not support", p.name, name),
+				Cause:  remote.Credentials,
+				Reason: fmt.Sprintf("the AWS profile %s has %s, which bucket-relay does not support", p.name, name),
 				Remedy: fmt.Sprintf("use another profile with `credential_process = aws configure export-credentials --profile %s`, or use --instance-role", p.name),
 			}
 		}
@@ -103,7 +104,9 @@ func (s section) hasKey() bool { return s["aws_access_key_id"]+s["aws_secret_acc
 
 func (p profile) keysIn(s section) (credentials.Value, error) {
 	v := credentials.Value{
-		AccessKeyID: s["aws_access_key_id"], SecretAccessKey: s["aws_secret_access_key"], SessionToken: cmp.Or(s["aws_session_token"], s["aws_security_token"]),
+		AccessKeyID:     s["aws_access_key_id"],
+		SecretAccessKey: s["aws_secret_access_key"],
+		SessionToken:    cmp.Or(s["aws_session_token"], s["aws_security_token"]),
 	}
 	if v.AccessKeyID == "" || v.SecretAccessKey == "" {
 		return v, fmt.Errorf("the AWS profile %s has only one of aws_access_key_id and aws_secret_access_key", p.name)
@@ -136,7 +139,8 @@ func runCredentialProcess(ctx context.Context, line string) (v credentials.Value
 	text, err := cmd.Output()
 	failed := func(why string) error {
 		return &remote.Failure{
-			Cause: remote.Credentials, Reason: fmt.Sprintf("the credential_process %q %s", args[0], why),
+			Cause:  remote.Credentials,
+			Reason: fmt.Sprintf("the credential_process %q %s", args[0], why),
 			Remedy: "run the command as the user of `each` or `fetch` to see its output",
 		}
 	}

@@ -153,7 +153,8 @@ func (d *download) wrongSize(ctx context.Context, res *response) error {
 		return err
 	}
 	return &remote.Failure{
-		Cause: remote.Damaged, Reason: fmt.Sprintf("%s lists the object with %d bytes, but sends another number of bytes", res.host, d.version.Size),
+		Cause:  remote.Damaged,
+		Reason: fmt.Sprintf("%s lists the object with %d bytes, but sends another number of bytes", res.host, d.version.Size),
 		Remedy: "if this persists, check whether a proxy on the way changes responses",
 	}
 }

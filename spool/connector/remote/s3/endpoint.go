@@ -105,8 +105,12 @@ func (e endpoint) amazonHost(region string) string {
 
 func amazonDomain(region string) string {
 	for prefix, domain := range map[string]string{
-		"cn-": "amazonaws.com.cn", "eusc-": "amazonaws.eu", "us-iso-": "c2s.ic.gov", "us-isob-": "sc2s.sgov.gov",
-		"eu-isoe-": "cloud.adc-e.uk", "us-isof-": "csp.hci.ic.gov",
+		"cn-":      "amazonaws.com.cn",
+		"eusc-":    "amazonaws.eu",
+		"us-iso-":  "c2s.ic.gov",
+		"us-isob-": "sc2s.sgov.gov",
+		"eu-isoe-": "cloud.adc-e.uk",
+		"us-isof-": "csp.hci.ic.gov",
 	} {
 		if strings.HasPrefix(region, prefix) {
 			return domain

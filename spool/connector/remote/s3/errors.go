@@ -159,7 +159,8 @@ func (c *client) failure(err error) error {
 func (e *transportError) failure() *remote.Failure {
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](e.err); ok {
 		return &remote.Failure{
-			Cause: remote.Untrusted, Reason: fmt.Sprintf("the certificate of %s is not trusted: %v", e.host, cert.Err),
+			Cause:  remote.Untrusted,
+			Reason: fmt.Sprintf("the certificate of %s is not trusted: %v", e.host, cert.Err),
 			Remedy: "correct the endpoint, or put the certificate of its CA in a file and set AWS_CA_BUNDLE",
 		}
 	}
@@ -168,7 +169,8 @@ func (e *transportError) failure() *remote.Failure {
 	}
 	if status, ok := errors.AsType[proxyRefusal](e.err); ok {
 		f := &remote.Failure{
-			Cause: remote.Denied, Reason: fmt.Sprintf("the proxy %s responds with %v to a connection to %s", e.proxy, status, e.host),
+			Cause:  remote.Denied,
+			Reason: fmt.Sprintf("the proxy %s responds with %v to a connection to %s", e.proxy, status, e.host),
 			Remedy: "check the rules of the proxy, the user and password in HTTPS_PROXY, and NO_PROXY",
 		}
 		if status >= http.StatusInternalServerError {
@@ -191,12 +193,14 @@ func (e *transportError) failure() *remote.Failure {
 func (e *unprovenError) failure() *remote.Failure {
 	if e.isUnverifiable {
 		return &remote.Failure{
-			Cause: remote.Unsupported, Reason: e.host + " accepts an object without a checksum that proves it, and denies reading the object",
+			Cause:  remote.Unsupported,
+			Reason: e.host + " accepts an object without a checksum that proves it, and denies reading the object",
 			Remedy: "check --endpoint, and allow the credentials s3:GetObject below the prefix",
 		}
 	}
 	return &remote.Failure{
-		Cause: remote.Unsupported, Remedy: remedyEndpoint,
+		Cause:  remote.Unsupported,
+		Remedy: remedyEndpoint,
 		Reason: fmt.Sprintf("%s is not an S3 store: it responds to %s with %s, and nothing shows that it has stored the data", e.host, e.op, e.summary()),
 	}
 }

@@ -41,7 +41,8 @@ func (b *Bucket) Check(ctx context.Context) error {
 
 func (b *Bucket) noConditionalWrites(verb string) error {
 	return &remote.Failure{
-		Cause: remote.Unsupported, Reason: b.client.host() + " " + verb + " conditional writes, so a file could replace an object of the same name",
+		Cause:  remote.Unsupported,
+		Reason: b.client.host() + " " + verb + " conditional writes, so a file could replace an object of the same name",
 		Remedy: "upgrade the store, or accept that with --overwrite",
 	}
 }

@@ -58,8 +58,10 @@ func (s *Source) Move(ctx context.Context, v remote.Version, dir string) error {
 			}
 			if statusOf(err) == http.StatusForbidden && codeOf(err) == "" {
 				return &remote.Failure{
-					Cause: remote.Denied, MayConcernFile: true, Reason: "the credentials may not check whether a name below --move-to is free",
-					Remedy: "allow them s3:GetObject and s3:ListBucket for that prefix",
+					Cause:          remote.Denied,
+					MayConcernFile: true,
+					Reason:         "the credentials may not check whether a name below --move-to is free",
+					Remedy:         "allow them s3:GetObject and s3:ListBucket for that prefix",
 				}
 			}
 			if err != nil {

@@ -164,8 +164,13 @@ func (p profile) services() (name string, s section) {
 // newTransport returns a transport that honors the proxy variables.
 func newTransport(caBundle string) (*http.Transport, error) {
 	t := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: remote.Dial, TLSHandshakeTimeout: remote.ConnectTimeout,
-		MaxIdleConnsPerHost: 1000, IdleConnTimeout: time.Minute, ExpectContinueTimeout: time.Second, DisableCompression: true,
+		Proxy:                 http.ProxyFromEnvironment,
+		DialContext:           remote.Dial,
+		TLSHandshakeTimeout:   remote.ConnectTimeout,
+		MaxIdleConnsPerHost:   1000,
+		IdleConnTimeout:       time.Minute,
+		ExpectContinueTimeout: time.Second,
+		DisableCompression:    true,
 		OnProxyConnectResponse: func(_ context.Context, _ *url.URL, _ *http.Request, r *http.Response) error {
 			if r.StatusCode != http.StatusOK {
 				return proxyRefusal(r.StatusCode)

@@ -70,7 +70,8 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 		err := s.do(func() (err error) {
 			if result, entries, err = s.listPage(ctx, query, &filter); err == nil && *result.IsTruncated && tokens[result.NextContinuationToken] {
 				return &remote.Failure{
-					Cause: remote.Unsupported, Reason: s.client.host() + " cannot continue a listing after its first pages",
+					Cause:  remote.Unsupported,
+					Reason: s.client.host() + " cannot continue a listing after its first pages",
 					Remedy: "upgrade the store to a version that supports ListObjectsV2",
 				}
 			}
@@ -208,7 +209,8 @@ func (s *Source) do(requests func() error) error {
 func (s *Source) failure(err error) error {
 	if e, ok := errors.AsType[*unprovenError](err); ok {
 		return &remote.Failure{
-			Cause: remote.Unsupported, Remedy: remedyEndpoint,
+			Cause:  remote.Unsupported,
+			Remedy: remedyEndpoint,
 			Reason: fmt.Sprintf("%s is not an S3 store: it responds to %s with %s, which is no valid result", e.host, e.op, e.summary()),
 		}
 	}

@@ -98,7 +98,8 @@ func (dl *download) openFailure(err error) error {
 		return err
 	}
 	return &remote.Failure{
-		Cause: remote.Conflict, Reason: dl.address + " lists the file, but reports it as missing when it is opened",
+		Cause:  remote.Conflict,
+		Reason: dl.address + " lists the file, but reports it as missing when it is opened",
 		Remedy: "ask the partner whether the file has already been collected, or leave it out with --exclude",
 	}
 }

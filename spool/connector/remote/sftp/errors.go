@@ -115,7 +115,8 @@ func (s *Server) failure(c *conn, err error) error {
 func (s *Server) sessionFailure(c *conn, err error) error {
 	if c.watchdog.hasFired.Load() {
 		return &remote.Failure{
-			Cause: remote.Unreachable, Reason: fmt.Sprintf("%s is unreachable (its SFTP session has not responded for %s)", s.address, c.watchdog.timeout),
+			Cause:  remote.Unreachable,
+			Reason: fmt.Sprintf("%s is unreachable (its SFTP session has not responded for %s)", s.address, c.watchdog.timeout),
 			Remedy: "if this persists, ask the server's operator to check the SFTP process and its storage",
 		}
 	}
@@ -132,8 +133,10 @@ func (s *Server) sessionFailure(c *conn, err error) error {
 		return remote.DescribeNetworkError(s.address, err)
 	}
 	return &remote.Failure{
-		Cause: remote.ServerError, MayConcernFile: true, Reason: s.address + " has ended the SFTP session during a request, although the connection works",
-		Remedy: "if this persists, ask the server's operator to check the log and the account's limit on file sizes",
+		Cause:          remote.ServerError,
+		MayConcernFile: true,
+		Reason:         s.address + " has ended the SFTP session during a request, although the connection works",
+		Remedy:         "if this persists, ask the server's operator to check the log and the account's limit on file sizes",
 	}
 }
 
@@ -152,7 +155,8 @@ func parseDisconnect(err error) (d disconnect, ok bool) {
 
 func (s *Server) disconnected(d disconnect) *remote.Failure {
 	return &remote.Failure{
-		Cause: remote.ServerError, Reason: fmt.Sprintf("%s ends the connection with the message %s", s.address, d.text),
+		Cause:  remote.ServerError,
+		Reason: fmt.Sprintf("%s ends the connection with the message %s", s.address, d.text),
 		Remedy: "if this persists, ask the server's operator to check the account's limits and the log",
 	}
 }

@@ -215,7 +215,8 @@ func describeKey(key ssh.PublicKey) string { return key.Type() + " " + ssh.Finge
 
 func (k *hostKeys) failure(reason string) error {
 	return &remote.Failure{
-		Cause: remote.Untrusted, Reason: reason,
+		Cause:  remote.Untrusted,
+		Reason: reason,
 		Remedy: fmt.Sprintf("get the host key with `ssh-keyscan -p %s %s`, confirm its fingerprint with the server's operator, and put it in %s", k.port, shellWord(k.host), k.files[0]),
 	}
 }

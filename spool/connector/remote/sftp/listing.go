@@ -112,7 +112,8 @@ const remedyRegular = "ask the partner for a regular file, or leave it out with 
 
 func (l *listing) descend(name string) error {
 	problem := &remote.Failure{
-		Cause: remote.Rejected, Reason: fmt.Sprintf("the directory is more than %d levels deep", maxDepth),
+		Cause:  remote.Rejected,
+		Reason: fmt.Sprintf("the directory is more than %d levels deep", maxDepth),
 		Remedy: "ask the partner to remove any link that forms a cycle",
 	}
 	if strings.Count(name, "/") < maxDepth {

@@ -86,7 +86,8 @@ func (c *greetingConn) Read(p []byte) (int, error) {
 		c.greeting = append(c.greeting, p[:min(n, missing)]...)
 		if protocol, ok := otherProtocols[string(c.greeting)]; ok {
 			return 0, &remote.Failure{
-				Cause: remote.Unsupported, Reason: fmt.Sprintf("%s speaks %s instead of SSH", c.address, protocol),
+				Cause:  remote.Unsupported,
+				Reason: fmt.Sprintf("%s speaks %s instead of SSH", c.address, protocol),
 				Remedy: "ask the server's operator for the port of SFTP, and correct the URL",
 			}
 		}
@@ -215,8 +216,10 @@ func (l *login) failure(err error) error {
 // rejection describes a login that the server has rejected. farewell is the text of its disconnect, or "".
 func (l *login) rejection(farewell string) *remote.Failure {
 	f := &remote.Failure{
-		Cause: remote.Credentials, CredentialsChanged: l.changed, Reason: fmt.Sprintf("%s rejects the login of user %s", l.address, l.user),
-		Remedy: "correct the user in the URL, --identity or --password-file, or ask the server's operator to install the public key",
+		Cause:              remote.Credentials,
+		CredentialsChanged: l.changed,
+		Reason:             fmt.Sprintf("%s rejects the login of user %s", l.address, l.user),
+		Remedy:             "correct the user in the URL, --identity or --password-file, or ask the server's operator to install the public key",
 	}
 	if l.cfg.Identity == "" {
 		f.Remedy = "correct the user in the URL or the password in --password-file, or use --identity if the server accepts no password"
@@ -240,7 +243,8 @@ func (l *login) rejection(farewell string) *remote.Failure {
 // credentials are not at fault. said is the server's quoted text.
 func (s *Server) loginLimit(said string) *remote.Failure {
 	return &remote.Failure{
-		Cause: remote.ServerError, Reason: fmt.Sprintf("%s accepts no further login of user %s at the moment: %s", s.address, s.user, said),
+		Cause:  remote.ServerError,
+		Reason: fmt.Sprintf("%s accepts no further login of user %s at the moment: %s", s.address, s.user, said),
 		Remedy: "if this persists, check which other program uses the account, or ask the server's operator to raise its limit on logins",
 	}
 }

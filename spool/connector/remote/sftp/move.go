@@ -52,7 +52,8 @@ func (s *Source) checkMoveTarget(d remoteDir, dir string) error {
 	}
 	if below, ok := strings.CutPrefix(target, strings.TrimSuffix(source, "/")+"/"); ok && s.descends.Load() && dir != path.Join(d.dir, below) {
 		return &remote.Failure{
-			Cause: remote.Unsupported, Reason: "--move-to leads through a link or another spelling into the directory from which the files are fetched",
+			Cause:  remote.Unsupported,
+			Reason: "--move-to leads through a link or another spelling into the directory from which the files are fetched",
 			Remedy: "use --move-to " + printable(below),
 		}
 	}

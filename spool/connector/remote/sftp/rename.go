@@ -71,9 +71,10 @@ func (d remoteDir) checkRenames(name string) error {
 	switch err := d.conn.Rename(d.path(unused("2")), d.path(unused("3"))); {
 	case errors.Is(err, fs.ErrPermission), hasStatus(err, sftp.ErrSSHFxOpUnsupported):
 		return &remote.Failure{
-			Cause: remote.Unsupported, MayConcernFile: true,
-			Reason: fmt.Sprintf("%s does not let user %s rename or remove files in %s", d.address, d.user, d.dir),
-			Remedy: "use --in-place, or ask the server's operator to allow renames",
+			Cause:          remote.Unsupported,
+			MayConcernFile: true,
+			Reason:         fmt.Sprintf("%s does not let user %s rename or remove files in %s", d.address, d.user, d.dir),
+			Remedy:         "use --in-place, or ask the server's operator to allow renames",
 		}
 	case isResponse(err):
 		return nil
@@ -107,9 +108,10 @@ func (u *upload) renameRefused(refusal error) error {
 		return err
 	}
 	return &remote.Failure{
-		Cause: remote.Unsupported, MayConcernFile: true,
-		Reason: fmt.Sprintf("%s refuses to rename %s to %s (%s)", u.address, u.path(u.part), u.path(u.file.Name), statusText(refusal)),
-		Remedy: "ask the server's operator to allow renames and this name, or use --in-place",
+		Cause:          remote.Unsupported,
+		MayConcernFile: true,
+		Reason:         fmt.Sprintf("%s refuses to rename %s to %s (%s)", u.address, u.path(u.part), u.path(u.file.Name), statusText(refusal)),
+		Remedy:         "ask the server's operator to allow renames and this name, or use --in-place",
 	}
 }
 

@@ -140,7 +140,8 @@ func (s *Server) accountFailure(output sessionOutput, err error, timedOut bool) 
 
 func (s *Server) expiredPassword() *remote.Failure {
 	return &remote.Failure{
-		Cause: remote.Account, Reason: fmt.Sprintf("the password of user %s on %s has expired", s.user, s.address),
+		Cause:  remote.Account,
+		Reason: fmt.Sprintf("the password of user %s on %s has expired", s.user, s.address),
 		Remedy: "change it with ssh or through the server's operator, and update --password-file; an expired password can also block a key",
 	}
 }

@@ -31,11 +31,13 @@ type upload struct {
 
 var (
 	errNoFreeName = &remote.Failure{
-		Cause: remote.Conflict, Reason: "other files have the name and all its alternatives",
+		Cause:  remote.Conflict,
+		Reason: "other files have the name and all its alternatives",
 		Remedy: "ask the partner to remove some of them, or use --overwrite",
 	}
 	errSameName = &remote.Failure{
-		Cause: remote.Busy, Reason: "another file with the same name is being uploaded",
+		Cause:  remote.Busy,
+		Reason: "another file with the same name is being uploaded",
 		Remedy: "use --ordered to upload such files one after the other",
 	}
 )
@@ -150,7 +152,8 @@ func (u *upload) createPart() (*sftp.File, error) {
 	}
 	if _, isNamed := errors.AsType[*requestError](err); isResponse(err) && !isNamed {
 		err = &requestError{
-			action: "create the temporary file " + u.path(u.part), err: err,
+			action: "create the temporary file " + u.path(u.part),
+			err:    err,
 			advice: "if the server accepts only certain names, use --temp-name or --in-place",
 		}
 	}
@@ -167,7 +170,8 @@ func (u *upload) checkSize() error {
 		return err
 	}
 	return &remote.Failure{
-		Cause: remote.Damaged, Reason: fmt.Sprintf("the temporary file %s has %d bytes on the server instead of %d", u.path(u.part), part.Size(), u.file.Size),
+		Cause:  remote.Damaged,
+		Reason: fmt.Sprintf("the temporary file %s has %d bytes on the server instead of %d", u.path(u.part), part.Size(), u.file.Size),
 		Remedy: "ask the partner to leave temporary files alone, or use --temp-name or --in-place",
 	}
 }
@@ -303,9 +307,11 @@ func (u *upload) withdrawPart(part presence, why error) error {
 func (u *upload) stranded(why error) error {
 	if f, ok := errors.AsType[*remote.Failure](why); ok && (f.MayConcernFile || f.Cause == remote.Full) {
 		return &remote.Failure{
-			Cause: f.Cause, MayConcernFile: f.MayConcernFile, MayBeDelivered: true,
-			Reason: f.Reason + ", and this user may not remove or check the complete upload",
-			Remedy: f.Remedy + "; before `bucket-relay dead retry`, ask the partner whether the file arrived",
+			Cause:          f.Cause,
+			MayConcernFile: f.MayConcernFile,
+			MayBeDelivered: true,
+			Reason:         f.Reason + ", and this user may not remove or check the complete upload",
+			Remedy:         f.Remedy + "; before `bucket-relay dead retry`, ask the partner whether the file arrived",
 		}
 	}
 	return u.inDoubt("the upload to " + u.path(u.part) + " is complete, but the server does not let this user rename, remove or check it")
@@ -322,7 +328,8 @@ func (u *upload) vanished() error {
 
 func (u *upload) inDoubt(reason string) error {
 	return &remote.Failure{
-		Cause: remote.InDoubt, Reason: reason,
+		Cause:  remote.InDoubt,
+		Reason: reason,
 		Remedy: "ask the partner whether it arrived; `bucket-relay dead retry` sends it again, and `dead rm` discards it; " +
 			"if the partner takes each file as soon as it is closed, use --in-place",
 	}

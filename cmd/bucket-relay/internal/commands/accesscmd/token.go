@@ -250,8 +250,9 @@ func firstNames(names []string) string {
 
 func newTokenRevoke() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
-		Use: "revoke ID", SuggestFor: []string{"rm", "remove", "delete"},
-		Short: "Revoke a token",
+		Use:        "revoke ID",
+		SuggestFor: []string{"rm", "remove", "delete"},
+		Short:      "Revoke a token",
 		Long: `Revoke the token with the given id. All nodes reject the token from then on and
 abort the requests that are using it. A node that is disconnected from the
 network does so when it reconnects.

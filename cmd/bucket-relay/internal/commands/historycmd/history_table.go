@@ -33,9 +33,12 @@ func (t *historyTable) Add(d httpapi.Delivery) error {
 		t.add(historyRow{at: "TIME (UTC)", sender: "SENDER", collector: "COLLECTOR", size: "BYTES", sum: "SHA-256", name: "NAME"})
 	}
 	t.add(historyRow{
-		at: d.Time.UTC().Format(stepTime), sender: console.Printable(cmp.Or(d.Sender, "-")),
+		at:        d.Time.UTC().Format(stepTime),
+		sender:    console.Printable(cmp.Or(d.Sender, "-")),
 		collector: console.Printable(view.WithID(d.CollectorName, httpapi.QueueName(d.Cluster, d.Collector), t.wide)),
-		size:      strconv.FormatInt(d.Size, 10), sum: console.Printable(cmp.Or(d.SHA256, "-")), name: annotatedName(d),
+		size:      strconv.FormatInt(d.Size, 10),
+		sum:       console.Printable(cmp.Or(d.SHA256, "-")),
+		name:      annotatedName(d),
 	})
 	if len(t.pending) < historyBlock {
 		return nil

@@ -160,8 +160,14 @@ func printCheck(c *cli.Call, cfg config.Config, machineProblems int, readsAll bo
 		return err
 	}
 	shown := c.PrintJSON(map[string]any{
-		"ok": err == nil, "problems": cli.Findings(problems), "warnings": cli.Findings(cfg.Warnings), "obstacles": machineProblems, "tests": len(cfg.Tests),
-		"managed": managedDirectories(cfg), "read_all": readsAll, "notes": notesOn(cfg),
+		"ok":        err == nil,
+		"problems":  cli.Findings(problems),
+		"warnings":  cli.Findings(cfg.Warnings),
+		"obstacles": machineProblems,
+		"tests":     len(cfg.Tests),
+		"managed":   managedDirectories(cfg),
+		"read_all":  readsAll,
+		"notes":     notesOn(cfg),
 	})
 	if shown == nil && err != nil {
 		return cli.Usage(cli.ErrShown)

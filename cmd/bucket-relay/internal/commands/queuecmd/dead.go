@@ -357,8 +357,12 @@ func (d *deadChange) run(ctx context.Context, c *httpapi.Client, filters []httpa
 // programs read them. The counts are correct even if the list of ids is truncated.
 func (d *deadChange) report(c *cli.Call, done httpapi.DeadChanged) error {
 	document := map[string]any{
-		d.key: done.IDs, "failed": done.Errors, "more": done.More,
-		"files": done.Files, "failures": done.Failed, "cut": done.Cut,
+		d.key:      done.IDs,
+		"failed":   done.Errors,
+		"more":     done.More,
+		"files":    done.Files,
+		"failures": done.Failed,
+		"cut":      done.Cut,
 	}
 	err := cli.Show(c, document, nil, func(w io.Writer, _ map[string]any) {
 		others := mentionFailed(c, done.AtWorkers)

@@ -58,8 +58,13 @@ Files that have already failed over to a working inbox are not moved.
   sudo bucket-relay queue move files@b --site a --to c
   sudo bucket-relay queue move files@b --to archive@`,
 	}
-	q := queueChange{verb: "move", past: "moved", act: (*httpapi.Client).MoveQueue, confirmed: true,
-		ifDelivered: "the destination gets such files too, flagged as possible duplicates"}
+	q := queueChange{
+		verb:        "move",
+		past:        "moved",
+		act:         (*httpapi.Client).MoveQueue,
+		confirmed:   true,
+		ifDelivered: "the destination gets such files too, flagged as possible duplicates",
+	}
 	cmd.Flags().StringVar(&q.to, "to", "", "destination inbox or cluster (default: route the files again)")
 	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(queueTargets))
 	return q.command(cmd)
@@ -93,8 +98,12 @@ typing that number. Without a terminal, it requires --yes.
   sudo bucket-relay queue drop files@b --yes
   sudo bucket-relay queue drop videos --withdraw --name '*.avi' --dry-run`,
 	}
-	q := queueChange{verb: "drop", past: "dropped permanently", act: (*httpapi.Client).DropQueue,
-		ifDelivered: "if its inbox is lost, this outbox has the last copy of such files, and `queue move` saves them"}
+	q := queueChange{
+		verb:        "drop",
+		past:        "dropped permanently",
+		act:         (*httpapi.Client).DropQueue,
+		ifDelivered: "if its inbox is lost, this outbox has the last copy of such files, and `queue move` saves them",
+	}
 	cmd.Flags().BoolVar(&q.confirmed, "yes", false, "do not ask for confirmation")
 	q.withdrawal.register(cmd)
 	return q.command(cmd)

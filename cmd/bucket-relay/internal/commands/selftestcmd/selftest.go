@@ -33,10 +33,13 @@ check the token.`
 // NewSelftest returns the command selftest.
 func NewSelftest(version string) *cobra.Command {
 	return cli.LocalCommand(&cobra.Command{
-		Use: "selftest [DIR]", Short: "Check whether this machine behaves as a node needs", Long: help,
+		Use:   "selftest [DIR]",
+		Short: "Check whether this machine behaves as a node needs",
+		Long:  help,
 		Example: `  bucket-relay selftest
   sudo bucket-relay selftest /srv --json`,
-		Args: cobra.MaximumNArgs(1), ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}, func(ctx context.Context, c *cli.Call) error {
 		cfg := selftest.DefaultConfig(version)
 		if len(c.Args) > 0 {

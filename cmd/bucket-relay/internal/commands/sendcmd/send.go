@@ -116,7 +116,12 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 	}
 	source := newSendSource(c.Node, o.to)
 	sender, err := send.Open(ctx, send.Config{
-		Source: source, Cluster: o.to, Timeout: o.timeout, Parallel: o.parallel, Access: access, Compress: mode,
+		Source:        source,
+		Cluster:       o.to,
+		Timeout:       o.timeout,
+		Parallel:      o.parallel,
+		Access:        access,
+		Compress:      mode,
 		NoTokenRemedy: "set " + credentials.TokenVar + " to a file that contains one; on a site, use its network.token_file and add --addr " + plainURL(c.Node.Addr()),
 	})
 	if err != nil {

@@ -143,12 +143,24 @@ type changed struct {
 // the two.
 func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Change, update *launch.Update, consequences []string, prepare func() error) (changed, error) {
 	out := changed{
-		Config: change.Config.File, DryRun: f.dryRun, Node: update.Action, address: change.LocalAddress(), secret: secretName(!change.IsSite()),
-		Outboxes: append([]setup.Opened{}, change.Outboxes...), Inboxes: append([]setup.Opened{}, change.Inboxes...),
-		Moved: append([]setup.Spool{}, change.Moved...), Edits: append([]setup.Edit{}, change.Edits...),
-		Created: append([]string{}, change.NewDirs...), Written: append([]string{}, update.Files...),
-		Grants: []setup.Grant{}, Sites: []string{}, Failed: []string{}, Waiting: []string{}, Next: []nextStep{},
-		flows: flows{config: change.Next}, isVerbose: c.IsVerbose(),
+		Config:    change.Config.File,
+		DryRun:    f.dryRun,
+		Node:      update.Action,
+		address:   change.LocalAddress(),
+		secret:    secretName(!change.IsSite()),
+		Outboxes:  append([]setup.Opened{}, change.Outboxes...),
+		Inboxes:   append([]setup.Opened{}, change.Inboxes...),
+		Moved:     append([]setup.Spool{}, change.Moved...),
+		Edits:     append([]setup.Edit{}, change.Edits...),
+		Created:   append([]string{}, change.NewDirs...),
+		Written:   append([]string{}, update.Files...),
+		Grants:    []setup.Grant{},
+		Sites:     []string{},
+		Failed:    []string{},
+		Waiting:   []string{},
+		Next:      []nextStep{},
+		flows:     flows{config: change.Next},
+		isVerbose: c.IsVerbose(),
 	}
 	if change.NewOwner != nil {
 		out.User = change.NewOwner.Name

@@ -146,8 +146,12 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	}
 	if o.replace {
 		req := httpapi.SiteReplacement{
-			Send: clustersOf(o.spools.send), Collect: clustersOf(o.spools.collect), Options: inv.Options,
-			SendOptions: sendOptions, Subdirectories: inv.Subdirectories, DryRun: o.dryRun,
+			Send:           clustersOf(o.spools.send),
+			Collect:        clustersOf(o.spools.collect),
+			Options:        inv.Options,
+			SendOptions:    sendOptions,
+			Subdirectories: inv.Subdirectories,
+			DryRun:         o.dryRun,
 		}
 		if c.Cmd.Flags().Changed("expires") {
 			req.Valid = valid.String()
@@ -159,8 +163,13 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 		return inviteMember(c, inv, members, o.path())
 	}
 	return inviteSite(ctx, c, inv, members, httpapi.TokenRequest{
-		Scopes: o.spools.scopes(), Valid: valid.String(), Site: inv.Name, Renew: !c.Cmd.Flags().Changed("expires"),
-		Options: inv.Options, SendOptions: sendOptions.Edited(nil), Subdirectories: inv.Subdirectories,
+		Scopes:         o.spools.scopes(),
+		Valid:          valid.String(),
+		Site:           inv.Name,
+		Renew:          !c.Cmd.Flags().Changed("expires"),
+		Options:        inv.Options,
+		SendOptions:    sendOptions.Edited(nil),
+		Subdirectories: inv.Subdirectories,
 	})
 }
 

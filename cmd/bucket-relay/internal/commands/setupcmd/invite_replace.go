@@ -32,8 +32,14 @@ type replacementPreview struct {
 
 func newReplacementPreview(r httpapi.ReplacedSite) replacementPreview {
 	p := replacementPreview{
-		Name: r.Old.Name, Scopes: r.Request.Scopes, Options: r.Request.Options, Replaces: r.Old, DryRun: true,
-		Subdirectories: r.Request.Subdirectories, Renews: r.Request.Renew, SendOptions: r.Request.SendOptions,
+		Name:           r.Old.Name,
+		Scopes:         r.Request.Scopes,
+		Options:        r.Request.Options,
+		Replaces:       r.Old,
+		DryRun:         true,
+		Subdirectories: r.Request.Subdirectories,
+		Renews:         r.Request.Renew,
+		SendOptions:    r.Request.SendOptions,
 	}
 	if valid, err := time.ParseDuration(r.Request.Valid); err == nil && !p.Renews {
 		p.Expires = time.Now().Add(valid).UTC().Truncate(time.Second)

@@ -262,10 +262,20 @@ func (m *machine) preview(c *cli.Call, p setup.Plan) error {
 // report prints the warnings and notes of a result, and returns the output without the next steps.
 func (m *machine) report(c *cli.Call, p setup.Plan, result setup.Result, warnings config.Problems) configured {
 	out := configured{
-		Name: p.Name, Role: "site", Config: p.ConfigFile, Written: append([]string{}, result.Written...), Backups: append([]string{}, result.Backups...),
-		Copies: p.CopyDirs, Warnings: cli.Findings(warnings), Previous: result.Succession,
-		Grants: append([]setup.Grant{}, result.Grants...), Opened: []string{}, Next: []nextStep{},
-		DryRun: m.dryRun, flows: flows{result.Config, m.clusters}, isVerbose: c.IsVerbose(),
+		Name:      p.Name,
+		Role:      "site",
+		Config:    p.ConfigFile,
+		Written:   append([]string{}, result.Written...),
+		Backups:   append([]string{}, result.Backups...),
+		Copies:    p.CopyDirs,
+		Warnings:  cli.Findings(warnings),
+		Previous:  result.Succession,
+		Grants:    append([]setup.Grant{}, result.Grants...),
+		Opened:    []string{},
+		Next:      []nextStep{},
+		DryRun:    m.dryRun,
+		flows:     flows{result.Config, m.clusters},
+		isVerbose: c.IsVerbose(),
 	}
 	out.Outboxes, out.Inboxes = p.InUse()
 	if p.IsMember() {

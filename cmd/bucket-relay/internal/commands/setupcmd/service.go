@@ -23,16 +23,18 @@ const readyWait = 10 * time.Second
 // NewService returns the command service, which only Windows needs.
 func NewService() *cobra.Command {
 	install := &cobra.Command{
-		Use: "install", SuggestFor: []string{"start", "upgrade"},
-		Short: "Install or upgrade the service, and start it",
+		Use:        "install",
+		SuggestFor: []string{"start", "upgrade"},
+		Short:      "Install or upgrade the service, and start it",
 		Long: `Copy this program to Program Files, and run the configured node as a service
 that starts at boot. 'bucket-relay join --start' does the same for a new node.
 To upgrade, run this command with the new version.`,
 		Example: "  bucket-relay service install",
 	}
 	remove := &cobra.Command{
-		Use: "remove", SuggestFor: []string{"uninstall", "delete"},
-		Short: "Stop and remove the service, and keep all files",
+		Use:        "remove",
+		SuggestFor: []string{"uninstall", "delete"},
+		Short:      "Stop and remove the service, and keep all files",
 		Long: `Stop and remove the service. The command deletes no file, and lists what stays.
 'bucket-relay service install' continues with the files that still wait.`,
 		Example: "  bucket-relay service remove",
