@@ -40,17 +40,21 @@ func checkApprovals(token string, approvals []Approval) error {
 }
 
 func (s *state) approvalPut(index uint64, b ApprovalPut) (Result, error) {
-	grants, changed := slices.Clone(s.grants), false
+	grants := slices.Clone(s.grants)
+	changed := false
 	for _, g := range b.Grants {
 		if err := checkApprovals(g.Token, g.Approvals); err != nil {
 			return Result{}, err
 		}
 		if i, found := slices.BinarySearchFunc(grants, g.Token, grantByToken); found && !slices.Equal(grants[i].Approvals, g.Approvals) {
-			grants[i].Approvals, changed = slices.Concat(g.Approvals), true // an empty list becomes nil, as after a restore
+			// an empty list becomes nil, as after a restore
+			grants[i].Approvals = slices.Concat(g.Approvals)
+			changed = true
 		}
 	}
 	if changed {
-		s.grants, s.tableIndex = grants, index
+		s.grants = grants
+		s.tableIndex = index
 	}
 	return Result{Changed: changed}, nil
 }

@@ -214,7 +214,8 @@ func (c Command) Encode() ([]byte, error) {
 		return nil, fmt.Errorf("%w: command of %d bytes, want at most %d", ErrInvalid, len(raw), maxPayload)
 	}
 	out := make([]byte, commandHeader, commandHeader+len(raw))
-	out[0], out[1] = byte(c.Body.kind()), commandVersion
+	out[0] = byte(c.Body.kind())
+	out[1] = commandVersion
 	out = append(out, raw...)
 	binary.BigEndian.PutUint32(out[2:], commandSum(out))
 	if _, err := decode(out); err != nil {
@@ -243,7 +244,8 @@ func decode(b []byte) (Command, error) {
 	if len(b) < commandHeader || len(b) > commandHeader+maxPayload {
 		return Command{}, fmt.Errorf("invalid length of %d bytes", len(b))
 	}
-	kind, version := Kind(b[0]), b[1]
+	kind := Kind(b[0])
+	version := b[1]
 	if got, want := commandSum(b), binary.BigEndian.Uint32(b[2:]); got != want {
 		return Command{}, fmt.Errorf("checksum %08x, want %08x", got, want)
 	}

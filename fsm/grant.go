@@ -162,7 +162,8 @@ func (s *state) grantPut(index uint64, at time.Time, b GrantPut) (Result, error)
 	if err := CheckGrants(b.Grants); err != nil || len(b.Grants) == 0 {
 		return Result{}, err
 	}
-	grants, tokens := slices.Clone(s.grants), slices.Clone(s.tokens)
+	grants := slices.Clone(s.grants)
+	tokens := slices.Clone(s.tokens)
 	for _, g := range b.Grants {
 		t, recorded := slices.BinarySearchFunc(tokens, g.Token, tokenByID)
 		if !recorded || tokens[t].Revoked {

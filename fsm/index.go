@@ -80,14 +80,17 @@ func (x *index) at(host string, port int) (CollectorID, bool) {
 // freePort returns the lowest port, counting up from start, that is not in the set skip and that no
 // collector of the given host or node uses. It returns 0 if no port is free.
 func (x *index) freePort(host, node string, start int, skip map[int]bool) int {
-	atHost, own := slotsFrom(x.hosts[host], start), slotsFrom(x.nodes[node], start)
+	atHost := slotsFrom(x.hosts[host], start)
+	own := slotsFrom(x.nodes[node], start)
 	for p := start; p <= maxPort; p++ {
 		taken := skip[p]
 		for len(atHost) > 0 && atHost[0].port == p {
-			atHost, taken = atHost[1:], true
+			atHost = atHost[1:]
+			taken = true
 		}
 		for len(own) > 0 && own[0].port == p {
-			own, taken = own[1:], true
+			own = own[1:]
+			taken = true
 		}
 		if !taken {
 			return p

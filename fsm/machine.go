@@ -78,7 +78,8 @@ func (f *FSM) notifyLocked() {
 // clusters. Later calls copy nothing.
 func (f *FSM) View() View {
 	f.mu.RLock()
-	v, published := f.s.view(), f.s.isPublished()
+	v := f.s.view()
+	published := f.s.isPublished()
 	f.mu.RUnlock()
 	if published {
 		return v

@@ -29,12 +29,14 @@ func (s *state) collectorPut(index uint64, at time.Time, b CollectorPut) (Result
 	case err != nil:
 		return Result{}, err
 	case known:
-		next.ID, next.State = old.ID, old.State
+		next.ID = old.ID
+		next.State = old.State
 	case b.ID == "":
 		next.ID = b.NewID
 	}
 	if s.view().HasToken(b.Token) {
-		next.Token, s.byToken = b.Token, true
+		next.Token = b.Token
+		s.byToken = true
 	}
 	if err := s.assignPort(&next, old, known, b); err != nil {
 		return Result{}, err

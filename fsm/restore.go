@@ -213,7 +213,8 @@ func (p *parser) cluster(raw []byte) error {
 	if err := c.update(ClusterPut{Name: r.Name, Mode: r.Mode, Key: r.Key, FailoverAfterMS: r.FailoverMS}); err != nil {
 		return err
 	}
-	p.s.clusters[r.Name], p.s.dirty[r.Name] = &c, struct{}{}
+	p.s.clusters[r.Name] = &c
+	p.s.dirty[r.Name] = struct{}{}
 	return nil
 }
 

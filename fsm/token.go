@@ -171,7 +171,9 @@ func (s *state) tokenRevoke(index uint64, at time.Time, b TokenRevoke) (Result, 
 	}
 	s.tokens = slices.Clone(s.tokens)
 	grant, _ := findGrant(s.grants, b.ID)
-	s.tokens[i].Revoked, s.tokens[i].ExpiresMS = true, grant.lastExpiry(s.tokens[i], at) // the record must outlast all renewed tokens
+	// the record must outlast all renewed tokens
+	s.tokens[i].Revoked = true
+	s.tokens[i].ExpiresMS = grant.lastExpiry(s.tokens[i], at)
 	s.tableIndex = index
 	return Result{Changed: true}, nil
 }

@@ -107,7 +107,8 @@ func newClient(cfg DialConfig, addr string) (*Client, error) {
 	if u.Scheme == "https" && access.Secure == nil {
 		return nil, fmt.Errorf("the node address %q needs a token; a Go program passes it to NewTokenClient", addr)
 	}
-	cfg.MaxIdle, cfg.Expect = 8, continueTimeout
+	cfg.MaxIdle = 8
+	cfg.Expect = continueTimeout
 	transport := NewTransport(cfg)
 	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	return &Client{
@@ -218,7 +219,8 @@ func (c *Client) change(ctx context.Context, method, path string, in any) error 
 // RetryDead or RemoveDead; use RetryDeadAll and RemoveDeadAll.
 func (c *Client) At(node string) *Client {
 	at := *c
-	at.node, at.queuesNode = node, node
+	at.node = node
+	at.queuesNode = node
 	return &at
 }
 

@@ -136,7 +136,8 @@ func (f DeadFilter) page(all DeadList, after string, limit int) DeadList {
 	slices.SortFunc(out.Dead, func(a, b DeadFile) int { return compareIDs(a.ID, b.ID) })
 	if len(out.Dead) > limit {
 		out.Dead = out.Dead[:limit]
-		out.Next, out.More = out.Dead[limit-1].ID, true
+		out.Next = out.Dead[limit-1].ID
+		out.More = true
 	}
 	return out
 }
@@ -144,6 +145,7 @@ func (f DeadFilter) page(all DeadList, after string, limit int) DeadList {
 // compareIDs orders ids by outbox, epoch and number. The number is the last part,
 // in hexadecimal digits without leading zeros.
 func compareIDs(a, b string) int {
-	i, j := strings.LastIndexByte(a, '.')+1, strings.LastIndexByte(b, '.')+1
+	i := strings.LastIndexByte(a, '.') + 1
+	j := strings.LastIndexByte(b, '.') + 1
 	return cmp.Or(cmp.Compare(a[:i], b[:j]), cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
 }

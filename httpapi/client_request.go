@@ -84,7 +84,8 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any, wai
 		if err != nil {
 			return fmt.Errorf("encode request: %w", err)
 		}
-		req.body, req.contentType = bytes.NewReader(b), "application/json"
+		req.body = bytes.NewReader(b)
+		req.contentType = "application/json"
 	}
 	_, err := c.exchange(ctx, req)
 	return err

@@ -85,7 +85,8 @@ func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
 	out := Watched{Table: &change.changedTable, Tag: resp.Header.Get(HeaderTag), WantsReport: resp.Header.Get(HeaderReport) != ""}
 	switch {
 	case resp.StatusCode == http.StatusNoContent:
-		out.Table, out.Tag = nil, w.Tag
+		out.Table = nil
+		out.Tag = w.Tag
 		if index, err := strconv.ParseUint(resp.Header.Get(HeaderIndex), 10, 64); err == nil && w.Base != nil {
 			out.Table = new(*w.Base)
 			out.Table.Index = index
@@ -113,7 +114,8 @@ func (c *Client) sendWatch(ctx context.Context, w Watch, out *TableChange, brief
 		if err != nil {
 			return nil, fmt.Errorf("encode report: %w", err)
 		}
-		req.body, req.contentType = bytes.NewReader(body), "application/json"
+		req.body = bytes.NewReader(body)
+		req.contentType = "application/json"
 	}
 	return c.exchange(ctx, req)
 }

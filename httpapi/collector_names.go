@@ -57,7 +57,8 @@ func (b *namesBuilder) add(cluster, id, nodeID string) {
 		return
 	}
 	if b.byID == nil {
-		b.byID, b.ids = map[string]namedCollector{}, map[namedCollector]string{}
+		b.byID = map[string]namedCollector{}
+		b.ids = map[namedCollector]string{}
 	}
 	if twin, taken := b.ids[c]; taken {
 		c.hasTwin = true
@@ -74,7 +75,8 @@ func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 	if len(nodes) == 0 {
 		return n
 	}
-	byID, count := map[string]namedCollector{}, map[string]int{}
+	byID := map[string]namedCollector{}
+	count := map[string]int{}
 	for id, c := range n.byID {
 		byID[id] = c
 		count[QueueName(c.cluster, c.node)]++

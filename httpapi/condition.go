@@ -32,7 +32,8 @@ const (
 // SetCondition sets Status, Code, Why, Remedy, Detail and Since.
 func (s *Standing) SetCondition(c spool.Condition) {
 	s.Status, s.Why, s.Remedy, s.Since = conditionFields(c)
-	s.Code, s.Detail = c.Code, c.Detail
+	s.Code = c.Code
+	s.Detail = c.Detail
 }
 
 // Condition returns the node's condition.
@@ -43,7 +44,8 @@ func (s Standing) Condition() spool.Condition {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since. It does not change State.
 func (s *Spool) SetCondition(c spool.Condition) {
 	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
-	s.Code, s.Detail = c.Code, c.Detail
+	s.Code = c.Code
+	s.Detail = c.Detail
 }
 
 // Condition returns the worst condition in the spool.
@@ -54,7 +56,8 @@ func (s Spool) Condition() spool.Condition {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since. It does not change State.
 func (t *Target) SetCondition(c spool.Condition) {
 	t.Status, t.Reason, t.Remedy, t.Since = conditionFields(c)
-	t.Code, t.Detail = c.Code, c.Detail
+	t.Code = c.Code
+	t.Detail = c.Detail
 }
 
 // Condition returns the condition of the deliveries to the collector.
@@ -65,7 +68,8 @@ func (t Target) Condition() spool.Condition {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (q *Queue) SetCondition(c spool.Condition) {
 	q.Status, q.Reason, q.Remedy, q.Since = conditionFields(c)
-	q.Code, q.Detail = c.Code, c.Detail
+	q.Code = c.Code
+	q.Detail = c.Detail
 }
 
 // Condition returns the queue's condition.
@@ -76,7 +80,8 @@ func (q Queue) Condition() spool.Condition {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (w *Waiting) SetCondition(c spool.Condition) {
 	w.Status, w.Reason, w.Remedy, w.Since = conditionFields(c)
-	w.Code, w.Detail = c.Code, c.Detail
+	w.Code = c.Code
+	w.Detail = c.Detail
 }
 
 // Condition returns the condition of the waiting files. It has a Reason even if it is healthy.
@@ -87,7 +92,8 @@ func (w Waiting) Condition() spool.Condition {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (f *Fetcher) SetCondition(c spool.Condition) {
 	f.Status, f.Reason, f.Remedy, f.Since = conditionFields(c)
-	f.Code, f.Detail = c.Code, c.Detail
+	f.Code = c.Code
+	f.Detail = c.Detail
 }
 
 // Condition returns the fetcher's condition.

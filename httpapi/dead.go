@@ -126,9 +126,11 @@ func (c *DeadChanged) Fail(id string, err error) {
 
 // Render makes the error messages read as they should on this node.
 func (c *DeadChanged) Render(r Renderer) {
-	ids, sentences := make([]string, 0, len(c.Errors)), make([]string, 0, len(c.Errors))
+	ids := make([]string, 0, len(c.Errors))
+	sentences := make([]string, 0, len(c.Errors))
 	for id, sentence := range c.Errors {
-		ids, sentences = append(ids, id), append(sentences, sentence)
+		ids = append(ids, id)
+		sentences = append(sentences, sentence)
 	}
 	c.Structures = c.Structures.Render(r, sentences, c.Notes)
 	for i, id := range ids {

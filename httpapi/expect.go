@@ -43,7 +43,8 @@ type Expectation struct {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (e *Expectation) SetCondition(c spool.Condition) {
 	e.Status, e.Reason, e.Remedy, e.Since = conditionFields(c)
-	e.Code, e.Detail = c.Code, c.Detail
+	e.Code = c.Code
+	e.Detail = c.Detail
 }
 
 // Condition returns the expectation's condition.

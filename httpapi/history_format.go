@@ -40,7 +40,8 @@ func (h *HistoryJSON) Add(d Delivery) error {
 	}
 	before := ","
 	if !h.started {
-		before, h.started = historyOpening, true
+		before = historyOpening
+		h.started = true
 	}
 	_, err = fmt.Fprintf(h.w, "%s\n%s", before, text)
 	return err

@@ -109,7 +109,8 @@ const undefined = "undefined"
 // cluster and address. Invalid entries, such as a collector without a port, are omitted and
 // described in leftOut.
 func (c LegacyClusters) Table() (table fsm.Table, leftOut []string, err error) {
-	in, ids := Clusters{Clusters: make(map[string]Cluster, len(c))}, map[string]bool{undefined: true}
+	in := Clusters{Clusters: make(map[string]Cluster, len(c))}
+	ids := map[string]bool{undefined: true}
 	for _, name := range slices.Sorted(maps.Keys(c)) {
 		if err := fsm.CheckIdent(name); err != nil {
 			leftOut = append(leftOut, fmt.Sprintf("cluster %v", err))

@@ -68,7 +68,8 @@ func diskCause(err error) error {
 
 // unavailableText is like withoutPath, but keeps the structure of a message from which nothing must be removed.
 func unavailableText(err error) message.Text {
-	text, safe := trimSentinel(err, ErrUnavailable), withoutPath(err)
+	text := trimSentinel(err, ErrUnavailable)
+	safe := withoutPath(err)
 	if text.String() != safe {
 		return message.Of(safe)
 	}

@@ -67,7 +67,8 @@ type ListedProblem struct {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (p *ListedProblem) SetCondition(c spool.Condition) {
 	p.Status, p.Reason, p.Remedy, p.Since = conditionFields(c)
-	p.Code, p.Detail = c.Code, c.Detail
+	p.Code = c.Code
+	p.Detail = c.Detail
 }
 
 // Condition returns the problem's condition.

@@ -8,18 +8,22 @@ import (
 // ClockText describes a site's wrong clock, as in "its clock is 40 days ahead". It returns "" for a correct clock.
 func (s Site) ClockText() string {
 	const day = 24 * time.Hour
-	offset, direction := time.Duration(s.ClockOffsetS)*time.Second, "ahead"
+	offset := time.Duration(s.ClockOffsetS) * time.Second
+	direction := "ahead"
 	if offset < 0 {
-		offset, direction = -offset, "behind"
+		offset = -offset
+		direction = "behind"
 	}
 	unit, name := time.Minute, "minutes"
 	switch {
 	case offset == 0:
 		return ""
 	case offset >= 2*day:
-		unit, name = day, "days"
+		unit = day
+		name = "days"
 	case offset >= 2*time.Hour:
-		unit, name = time.Hour, "hours"
+		unit = time.Hour
+		name = "hours"
 	}
 	return fmt.Sprintf("its clock is %d %s %s", offset.Round(unit)/unit, name, direction)
 }

@@ -107,9 +107,12 @@ type SiteSpool struct {
 // the poll that carries it also carries the heartbeats.
 func (r SiteReport) Bounded() SiteReport {
 	out := SiteReport{Version: boundedText(r.Version, maxSiteName), Managed: boundedText(r.Managed, maxSiteName), SiteState: r.bounded()}
-	out.Unopened, out.Overridden = boundedNames(r.Unopened), boundedNames(r.Overridden)
-	out.OwnOptions, out.AppliesSendOptions = boundedOptions(r.OwnOptions), r.AppliesSendOptions
-	out.StoredKey, out.Windows = boundedText(r.StoredKey, maxSiteName), r.Windows
+	out.Unopened = boundedNames(r.Unopened)
+	out.Overridden = boundedNames(r.Overridden)
+	out.OwnOptions = boundedOptions(r.OwnOptions)
+	out.AppliesSendOptions = r.AppliesSendOptions
+	out.StoredKey = boundedText(r.StoredKey, maxSiteName)
+	out.Windows = r.Windows
 	out.FixedOptions = boundedFixedOptions(r.FixedOptions)
 	out.Reach = r.Reach.bounded()
 	out.Stages = boundedStages(r.Stages)
@@ -148,10 +151,14 @@ func (s SiteState) bounded() SiteState {
 	if !slices.Contains([]string{StatusOK, StatusWaiting}, s.Status) {
 		s.Status = StatusStuck // an operator should look at a status that this version does not know
 	}
-	s.Files, s.Dead = min(max(s.Files, 0), maxSiteFiles), min(max(s.Dead, 0), maxSiteFiles)
-	s.OldestS, s.SinceS = min(max(s.OldestS, 0), maxSiteAgeS), min(max(s.SinceS, 0), maxSiteAgeS)
-	s.Reason, s.Remedy = boundedText(s.Reason, maxSiteText), boundedText(s.Remedy, maxSiteText)
-	s.Code, s.Detail = spool.Code(boundedText(string(s.Code), maxSiteName)), BoundedDetail(s.Detail)
+	s.Files = min(max(s.Files, 0), maxSiteFiles)
+	s.Dead = min(max(s.Dead, 0), maxSiteFiles)
+	s.OldestS = min(max(s.OldestS, 0), maxSiteAgeS)
+	s.SinceS = min(max(s.SinceS, 0), maxSiteAgeS)
+	s.Reason = boundedText(s.Reason, maxSiteText)
+	s.Remedy = boundedText(s.Remedy, maxSiteText)
+	s.Code = spool.Code(boundedText(string(s.Code), maxSiteName))
+	s.Detail = BoundedDetail(s.Detail)
 	s.Retained = s.Retained.bounded()
 	return s
 }
@@ -184,7 +191,8 @@ func BoundedDetail(d *message.Detail) *message.Detail {
 // isAcceptableDetail measures the strings before it encodes them, because escapes can make them six times as long.
 func isAcceptableDetail(d message.Detail) bool {
 	all := slices.Concat(d.Reason, d.Remedy)
-	parts, size := len(all), 0
+	parts := len(all)
+	size := 0
 	for _, p := range all {
 		size += len(p.Words) + subjectBytes(p.Subject)
 	}

@@ -86,7 +86,8 @@ func (r SiteRedundancy) Note() string {
 	case "":
 		return ""
 	case CauseTooOld: // such a site does not report its servers
-		note, depends = "too old to learn the members' addresses; upgrade bucket-relay there", "may depend on "
+		note = "too old to learn the members' addresses; upgrade bucket-relay there"
+		depends = "may depend on "
 	case CauseOptedOut:
 		note = "opted out of learning addresses; add " + strings.Join(r.Missing, " or ") + " to network.servers there"
 	case CauseNoToken:
@@ -122,7 +123,8 @@ func GroupDependentSites(sites []Site) (groups []DependentSites) {
 		}
 		note := s.Redundancy.Note()
 		if _, known := byNote[note]; !known {
-			byNote[note], groups = len(groups), append(groups, DependentSites{SiteRedundancy: s.Redundancy})
+			byNote[note] = len(groups)
+			groups = append(groups, DependentSites{SiteRedundancy: s.Redundancy})
 		}
 		groups[byNote[note]].Sites = append(groups[byNote[note]].Sites, s.Name)
 	}

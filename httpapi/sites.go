@@ -116,7 +116,8 @@ type SiteQueue struct {
 // SetCondition sets Status, Code, Reason, Remedy, Detail and Since.
 func (s *Site) SetCondition(c spool.Condition) {
 	s.Status, s.Reason, s.Remedy, s.Since = conditionFields(c)
-	s.Code, s.Detail = c.Code, c.Detail
+	s.Code = c.Code
+	s.Detail = c.Detail
 }
 
 // Condition returns the site's condition.

@@ -46,7 +46,9 @@ func (s Structures) Text(sentence string) message.Text {
 
 // Render renders the sentences in the lists in place, and returns their new structures. It does not modify s.
 func (s Structures) Render(r Renderer, lists ...[]string) Structures {
-	next, rendered := Structures{}, map[string]string{} // many dead letters may fail with one sentence
+	// many dead letters may fail with one sentence
+	next := Structures{}
+	rendered := map[string]string{}
 	for _, list := range lists {
 		for i, sentence := range list {
 			if _, known := rendered[sentence]; !known {

@@ -101,7 +101,8 @@ func (c *Clusters) MarkAbsent(since map[fsm.CollectorID]time.Time, version uint6
 	for _, cluster := range c.Clusters {
 		for i, m := range cluster.Collectors {
 			if at, absent := since[fsm.CollectorID(m.ID)]; absent {
-				cluster.Collectors[i].AbsentSince, cluster.Collectors[i].Alive = at.UTC(), false
+				cluster.Collectors[i].AbsentSince = at.UTC()
+				cluster.Collectors[i].Alive = false
 			}
 		}
 	}

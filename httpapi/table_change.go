@@ -29,9 +29,11 @@ type changedTable = Clusters
 // complete table is shorter.
 func (c Clusters) ChangeFrom(base Clusters, tag string) (change TableChange, worthwhile bool) {
 	change = TableChange{changedTable: c, Base: tag, RemovedCollectors: map[string][]string{}}
-	change.Revoked, change.RemovedRevoked = without(c.Revoked, base.Revoked), without(base.Revoked, c.Revoked)
+	change.Revoked = without(c.Revoked, base.Revoked)
+	change.RemovedRevoked = without(base.Revoked, c.Revoked)
 	if len(c.Grants) > 0 && slices.EqualFunc(c.Grants, base.Grants, fsm.Grant.Equal) {
-		change.Grants, change.SameGrants = nil, true
+		change.Grants = nil
+		change.SameGrants = true
 	}
 	if slices.EqualFunc(c.Members, base.Members, MemberAddresses.Equal) {
 		change.Members = nil

@@ -87,11 +87,14 @@ func (r Recipient) text(now time.Time) string {
 	unit, symbol := time.Second, "s"
 	switch {
 	case silence >= 48*time.Hour:
-		unit, symbol = 24*time.Hour, "d"
+		unit = 24 * time.Hour
+		symbol = "d"
 	case silence >= time.Hour:
-		unit, symbol = time.Hour, "h"
+		unit = time.Hour
+		symbol = "h"
 	case silence >= time.Minute:
-		unit, symbol = time.Minute, "min"
+		unit = time.Minute
+		symbol = "min"
 	}
 	return fmt.Sprintf("%s (silent for %d %s)", name, int64(silence/unit), symbol)
 }

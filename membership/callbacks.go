@@ -177,7 +177,8 @@ func (c callbacks) NotifyLeave(n *memberlist.Node) {
 		return
 	}
 	if n.Name == c.self {
-		c.table.self.State, c.table.self.Since = StateLeft, time.Now()
+		c.table.self.State = StateLeft
+		c.table.self.Since = time.Now()
 		c.changedLocked()
 		return
 	}
@@ -191,7 +192,8 @@ func (p *Pool) memberGoneLocked(gossip string) {
 	}
 	level, msg := slog.LevelWarn, "member failed"
 	if m.State == StateLeft {
-		level, msg = slog.LevelInfo, "member left"
+		level = slog.LevelInfo
+		msg = "member left"
 	}
 	p.log.add(level, msg, memberAttrs(m)...)
 	p.changedLocked()

@@ -112,9 +112,12 @@ const (
 // each packet would allocate a new dictionary.
 func listConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
-	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
-	c.GossipInterval, c.PushPullInterval = gossipInterval, pushPullInterval
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionMult, 2
+	c.ProbeInterval = probeInterval
+	c.ProbeTimeout = probeTimeout
+	c.GossipInterval = gossipInterval
+	c.PushPullInterval = pushPullInterval
+	c.SuspicionMult = suspicionMult
+	c.SuspicionMaxTimeoutMult = 2
 	c.TCPTimeout = streamTimeout
 	// When its probes get no response, memberlist assumes that this node is overloaded, and probes
 	// less often. With timeouts this short, a single failed member is enough to cause that. Limit

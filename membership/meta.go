@@ -239,7 +239,8 @@ func decodeMeta(b []byte) (Meta, error) {
 	if !known && !later {
 		return Meta{}, fmt.Errorf("%w: unknown flags, role or intent", ErrMeta)
 	}
-	m.Role, m.Intent = valueOf(roleCodes, b[51]), valueOf(intentCodes, b[52])
+	m.Role = valueOf(roleCodes, b[51])
+	m.Intent = valueOf(intentCodes, b[52])
 	rest := b[metaFixed:]
 	var err error
 	m.Name, rest, err = cutText(rest)
@@ -271,7 +272,8 @@ func (m *Meta) decodeRevisions(revision byte, b []byte) (rest []byte, err error)
 		if len(b) < 8 {
 			return nil, fmt.Errorf("%w: truncated", ErrMeta)
 		}
-		m.NetworkGeneration, b = binary.BigEndian.Uint64(b), b[8:]
+		m.NetworkGeneration = binary.BigEndian.Uint64(b)
+		b = b[8:]
 	}
 	if revision >= revisionRaftHealth {
 		if len(b) < 3 {
@@ -287,7 +289,8 @@ func (m *Meta) decodeRevisions(revision byte, b []byte) (rest []byte, err error)
 		if len(b) < 1 {
 			return nil, fmt.Errorf("%w: truncated", ErrMeta)
 		}
-		m.FoundingInboxes, b = b[0], b[1:]
+		m.FoundingInboxes = b[0]
+		b = b[1:]
 	}
 	if revision <= metaRevision && revision != m.revision() {
 		return nil, fmt.Errorf("%w: revision %d without its field", ErrMeta, revision)

@@ -90,7 +90,8 @@ func Open(ctx context.Context, config Config) (*Pool, error) {
 		refused:     make(refusals),
 		generations: make(map[string]Member),
 	}
-	p.exit, p.updated = make(chan struct{}, 1), make(chan struct{})
+	p.exit = make(chan struct{}, 1)
+	p.updated = make(chan struct{})
 	p.log.onLibraryLine = p.parseLibraryLog
 	if err := p.listen(ctx); err != nil {
 		return nil, err
@@ -226,7 +227,8 @@ func (p *Pool) Update(change func(*Meta)) {
 	defer p.mu.Unlock()
 	meta := p.table.self.Meta
 	change(&meta)
-	meta.NodeID, meta.Incarnation = p.table.self.NodeID, p.table.self.Incarnation
+	meta.NodeID = p.table.self.NodeID
+	meta.Incarnation = p.table.self.Incarnation
 	if meta == p.table.self.Meta {
 		return
 	}
@@ -235,7 +237,8 @@ func (p *Pool) Update(change func(*Meta)) {
 		p.log.add(slog.LevelError, "cannot update the gossip metadata", slog.Any("err", err))
 		return
 	}
-	p.table.self.Meta, p.meta = meta, encoded
+	p.table.self.Meta = meta
+	p.meta = encoded
 	for _, m := range p.table.foreign() {
 		p.table.drop(m.gossipName())
 		p.rejectLocked(m, p.otherNetworkLocked(m.Meta))
@@ -297,7 +300,8 @@ func (p *Pool) broadcastMeta() {
 func (p *Pool) expire(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	members, refused := p.table.expire(now), p.refused.expire(now)
+	members := p.table.expire(now)
+	refused := p.refused.expire(now)
 	if members || refused {
 		p.changedLocked()
 	}

@@ -86,7 +86,8 @@ func (p *Pool) setIdentity(incarnation uint64, address string) (before Member, e
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before, self := p.table.self, p.table.self
-	self.Incarnation, self.Address = incarnation, address
+	self.Incarnation = incarnation
+	self.Address = address
 	meta, err := self.encode()
 	if err != nil {
 		return before, err

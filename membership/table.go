@@ -49,7 +49,8 @@ func newTable(self Member) *table { return &table{self: self, others: make(map[s
 // incarnation has just joined.
 func (t *table) setAlive(m Member, now time.Time) (joined bool) {
 	old := t.others[m.NodeID]
-	m.State, m.Since = StateAlive, now
+	m.State = StateAlive
+	m.Since = now
 	if old != nil {
 		m.Outage = old.Outage
 	}

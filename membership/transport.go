@@ -111,7 +111,8 @@ func (s *sockets) listen(ctx context.Context, at netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
-	s.tcp, s.listenAddr = tcp, netip.AddrPortFrom(at.Addr(), uint16(tcp.Addr().(*net.TCPAddr).Port))
+	s.tcp = tcp
+	s.listenAddr = netip.AddrPortFrom(at.Addr(), uint16(tcp.Addr().(*net.TCPAddr).Port))
 	udp, err := s.stack.ListenPacket(s.listenAddr)
 	if err != nil {
 		return errors.Join(err, tcp.Close())
@@ -140,7 +141,8 @@ func (s *sockets) packetLoop() {
 			continue
 		}
 		from = unmapAddrPort(from)
-		data, ok := buf[:n], true
+		data := buf[:n]
+		ok := true
 		if s.security != nil {
 			data, ok = s.security.OpenFrom(data, from)
 		}

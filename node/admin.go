@@ -121,7 +121,8 @@ func (n *Node) networkHandlers() []admin.Handlers {
 	var sites, backups admin.Handlers
 	if !static {
 		backups = n.backups.Handlers()
-		scraped.Polls, sites = table.Waiting, fleet.Handlers(n.fleetAdmin)
+		scraped.Polls = table.Waiting
+		sites = fleet.Handlers(n.fleetAdmin)
 	}
 	return []admin.Handlers{
 		table.Handlers(), n.network.Handlers(), sites, backups, n.expected.Handlers(), n.notifier.Handlers(),

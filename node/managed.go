@@ -50,7 +50,8 @@ func (n *Node) applyRights() (complete bool) {
 		return true
 	}
 	loaded := n.state.Config()
-	was, next := n.inForce, n.withRights(loaded)
+	was := n.inForce
+	next := n.withRights(loaded)
 	complete = !slices.ContainsFunc(next.Unmet, config.Unmet.Failed)
 	changes := config.SpoolDifferences(was, next)
 	isUnmanaged := next.Managed.BaseDir == "" && len(config.SpoolDifferences(loaded, next)) == 0

@@ -262,7 +262,8 @@ func (n *Node) closeWithin(timeout time.Duration, afterOutboxes func()) error {
 	n.closing.Lock()
 	defer n.closing.Unlock()
 	if !n.isClosed {
-		n.isClosed, n.closeErr = true, n.closeAll(timeout, afterOutboxes)
+		n.closeErr = n.closeAll(timeout, afterOutboxes)
+		n.isClosed = true
 	}
 	return n.closeErr
 }

@@ -123,7 +123,8 @@ type networkFlags struct {
 // ignores fs.ErrNotExist, and a disk that does not respond within timeout.
 func (f *networkFlags) visit(cfg config.Config, timeout time.Duration, do func(path string) error) (succeeded []string, _ error) {
 	paths := networkFlagPaths(cfg)
-	tasks, results := map[string]*diskguard.Task{}, make([]error, len(paths))
+	tasks := map[string]*diskguard.Task{}
+	results := make([]error, len(paths))
 	var wg sync.WaitGroup
 	for i, path := range paths {
 		task := f.tasks[path]

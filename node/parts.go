@@ -84,9 +84,11 @@ func (n *Node) openParts() (err error) {
 		Access:   n.access,
 		Outgoing: outgoing,
 	})
-	listen, toCollectors := n.tunnels.Listen, n.tunnels.ToCollectors()
+	listen := n.tunnels.Listen
+	toCollectors := n.tunnels.ToCollectors()
 	if n.cfg.Kind() == config.KindMember {
-		listen, toCollectors = n.gateway.Listen, n.gateway.ToCollectors()
+		listen = n.gateway.Listen
+		toCollectors = n.gateway.ToCollectors()
 	}
 	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
 	n.history, n.historyErr = history.Open(history.Config{

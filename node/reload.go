@@ -124,7 +124,9 @@ func (n *Node) apply(next config.Config) (httpapi.Reloaded, error) {
 	next = n.withRights(next)
 	roles := n.reloadRoles(was, next)
 	await.Signal(n.reloaded)
-	next.Uploaders, next.Collectors = n.inForce.Uploaders, n.inForce.Collectors // failed outboxes and inboxes need no restart
+	// failed outboxes and inboxes need no restart
+	next.Uploaders = n.inForce.Uploaders
+	next.Collectors = n.inForce.Collectors
 	done := n.describeReload(config.Differences(was, n.inForce), roles)
 	done.Restart = message.Strings(config.Differences(n.inForce, next))
 	n.state.Reloaded(done.Restart, roles.Failed)
@@ -165,7 +167,8 @@ func (n *Node) reloadRoles(was, next config.Config) sending.Reloaded {
 	moves, moveErr := n.followMoves(before, slices.Concat(stay, next.Collectors))
 	done := n.outboxes.Reload(next.Uploaders, func() {
 		if moveErr != nil {
-			n.inForce.Collectors, unopened = stay, []health.Failure{{Cause: "moves", Reason: message.Format("new and changed inboxes cannot be opened: %v", moveErr)}}
+			n.inForce.Collectors = stay
+			unopened = []health.Failure{{Cause: "moves", Reason: message.Format("new and changed inboxes cannot be opened: %v", moveErr)}}
 			return
 		}
 		n.inForce.Collectors, unopened = n.inboxes.OpenAdded(n.life, stay, next.Collectors)

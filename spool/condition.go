@@ -74,7 +74,8 @@ func (c Condition) WithCode(code Code) Condition {
 // WithCause returns c with a word that distinguishes it from other problems with the same code and subjects.
 func (c Condition) WithCause(cause string) Condition {
 	d := c.detail()
-	d.Cause, c.Detail = cause, &d
+	d.Cause = cause
+	c.Detail = &d
 	return c
 }
 

@@ -132,7 +132,8 @@ const maxEndingBytes = 32
 func SuffixedName(name, suffix string) string {
 	dir, base := path.Split(name)
 	at := endingsAt(base)
-	stem, tail := base[:at], "~"+suffix+base[at:]
+	stem := base[:at]
+	tail := "~" + suffix + base[at:]
 	basic := IsBasicName(name)
 	fits := func() bool {
 		if basic {

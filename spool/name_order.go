@@ -9,14 +9,18 @@ import (
 func CompareNames(a, b string) int {
 	restA, restB := a, b
 	for restA != "" && restB != "" {
-		numberA, numberB := leadingDigits(restA), leadingDigits(restB)
+		numberA := leadingDigits(restA)
+		numberB := leadingDigits(restB)
 		c := cmp.Compare(restA[0], restB[0])
 		if numberA != "" && numberB != "" {
-			restA, restB = restA[len(numberA):], restB[len(numberB):]
-			numberA, numberB = strings.TrimLeft(numberA, "0"), strings.TrimLeft(numberB, "0")
+			restA = restA[len(numberA):]
+			restB = restB[len(numberB):]
+			numberA = strings.TrimLeft(numberA, "0")
+			numberB = strings.TrimLeft(numberB, "0")
 			c = cmp.Or(cmp.Compare(len(numberA), len(numberB)), cmp.Compare(numberA, numberB))
 		} else {
-			restA, restB = restA[1:], restB[1:]
+			restA = restA[1:]
+			restB = restB[1:]
 		}
 		if c != 0 {
 			return c

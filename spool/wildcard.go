@@ -101,7 +101,8 @@ func (w *wildcard) ends(path string) []int {
 		for _, at := range offsets {
 			next = appendEnds(next, token, path, at)
 		}
-		offsets, next = next, offsets[:0]
+		offsets, next = next, offsets
+		next = next[:0]
 		rest = after
 	}
 	return offsets

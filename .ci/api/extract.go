@@ -61,7 +61,8 @@ type extractor struct {
 }
 
 func (e *extractor) declare(obj types.Object) {
-	t, scope := e.copy(obj.Type()), e.to.Scope()
+	t := e.copy(obj.Type())
+	scope := e.to.Scope()
 	switch obj := obj.(type) {
 	case *types.Const:
 		scope.Insert(types.NewConst(token.NoPos, e.to, obj.Name(), t, obj.Val()))
@@ -89,7 +90,8 @@ func (e *extractor) includes(t types.Type, member types.Object) bool {
 func (e *extractor) copyMethods(t *types.Named) {
 	ofValue := types.NewMethodSet(t)
 	for selection := range types.NewMethodSet(types.NewPointer(t)).Methods() {
-		method, before := selection.Obj(), e.unreached
+		method := selection.Obj()
+		before := e.unreached
 		if !method.Exported() || !e.includes(t, method) {
 			continue
 		}
@@ -140,7 +142,8 @@ func (e *extractor) copy(t types.Type) types.Type {
 }
 
 func (e *extractor) copyNamed(t *types.Named) *types.Named {
-	pkg, name := t.Obj().Pkg(), t.Obj().Name()
+	pkg := t.Obj().Pkg()
+	name := t.Obj().Name()
 	switch {
 	case e.copies[t] != nil:
 		return e.copies[t]

@@ -39,9 +39,11 @@ import (
 )
 
 func main() {
-	r, steps := &runner{root: ".", dir: "dist/tests", out: os.Stdout}, os.Args[1:]
+	r := &runner{root: ".", dir: "dist/tests", out: os.Stdout}
+	steps := os.Args[1:]
 	if i := slices.Index(steps, "--"); i >= 0 {
-		steps, r.flags = steps[:i], steps[i+1:]
+		r.flags = steps[i+1:]
+		steps = steps[:i]
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, r, steps)

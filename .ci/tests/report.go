@@ -16,7 +16,9 @@ func (r *runner) summary(rec *record) error {
 	if results := rec.passes[quickPass]; results != nil {
 		return r.quickSummary(results)
 	}
-	complete, leftOut := 0, map[string][]testID{} // by the rest of the line
+	// by the rest of the line
+	complete := 0
+	leftOut := map[string][]testID{}
 	for _, t := range r.tests {
 		if gaps := rec.gapsOf(t); len(gaps) > 0 {
 			line := rec.describeGap(t, gaps[0])

@@ -90,7 +90,8 @@ func (p *passResults) add(e event) {
 		return
 	}
 	top, _, isSubtest := strings.Cut(e.Test, "/")
-	id, running := testID{e.Package, top}, testID{e.Package, e.Test}
+	id := testID{e.Package, top}
+	running := testID{e.Package, e.Test}
 	if p.tests[id] == nil {
 		p.tests[id] = &result{tier: tier.StandardTier, passed: map[string]bool{}, skipped: map[string]string{}}
 	}

@@ -77,7 +77,8 @@ func findTests(root string) ([]sourceTest, error) {
 			return nil
 		}
 		found, err := testsInFile(filepath.Join(root, file))
-		dir, c := path.Dir(file), constraintOf(filepath.Join(root, file))
+		dir := path.Dir(file)
+		c := constraintOf(filepath.Join(root, file))
 		for _, t := range found {
 			t.pkg = path.Join(string(module[1]), dir)
 			t.dir = "./" + dir
@@ -140,7 +141,8 @@ func findCall(f *ast.FuncDecl, name string) *ast.CallExpr {
 func constraintOf(file string) constraint {
 	matches := func(system string, tags ...string) bool {
 		ctx := build.Default
-		ctx.GOOS, ctx.BuildTags = system, tags
+		ctx.GOOS = system
+		ctx.BuildTags = tags
 		ok, err := ctx.MatchFile(filepath.Split(file))
 		return ok && err == nil
 	}

@@ -75,7 +75,8 @@ func runTests(packages, flags []string) (exitCode int, err error) {
 			}
 			result := "ok  "
 			if code != 0 {
-				result, exitCode = "FAIL", 1
+				result = "FAIL"
+				exitCode = 1
 			}
 			fmt.Printf("%s\t%s\tunder Wine\n", result, pkg)
 		}

@@ -70,13 +70,17 @@ func parse(args []string, stdout io.Writer) (comparison, error) {
 	var help string
 	switch args[0] {
 	case "local":
-		c, help = new(local.Comparison), local.Help
+		c = new(local.Comparison)
+		help = local.Help
 	case "links":
-		c, help = new(links.Comparison), links.Help
+		c = new(links.Comparison)
+		help = links.Help
 	case "pool":
-		c, help = new(pool.Comparison), pool.Help
+		c = new(pool.Comparison)
+		help = pool.Help
 	case "farm":
-		c, help = new(farm.Comparison), farm.Help
+		c = new(farm.Comparison)
+		help = farm.Help
 	case "help", "-h", "-help", "--help":
 		fmt.Fprint(stdout, usage)
 		return nil, flag.ErrHelp

@@ -42,7 +42,8 @@ them. If a response is lost, the report is sent twice with the same "seq" value.
 		if _, err := loadAverage(); err != nil {
 			return err
 		}
-		s.log, s.echo = newLogger(cmd.ErrOrStderr()), io.Discard
+		s.log = newLogger(cmd.ErrOrStderr())
+		s.echo = io.Discard
 		if show {
 			s.echo = cmd.OutOrStdout()
 		}

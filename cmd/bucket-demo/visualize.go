@@ -44,7 +44,8 @@ diagram of the relay, based on the nodes' admin API.`,
 		v := &visualize{points: page.NewPoints(), log: log, out: make(map[string]*relay)}
 		var inboxes []string
 		for _, r := range relays {
-			inboxes, v.out[r.inbox()] = append(inboxes, r.inbox()), r
+			inboxes = append(inboxes, r.inbox())
+			v.out[r.inbox()] = r
 			if !cmd.Flags().Changed("nodes") {
 				nodes = append(nodes, r.client.Addr())
 			}

@@ -27,7 +27,8 @@ type streams struct {
 // run executes one command line, prints any error, and returns the exit code. It escapes terminal
 // control characters in everything that a command prints; see [console.Raw] for binary output.
 func run(ctx context.Context, args []string, std streams) int {
-	std.out, std.err = console.Escaping(std.out), console.Escaping(std.err)
+	std.out = console.Escaping(std.out)
+	std.err = console.Escaping(std.err)
 	root := newRoot()
 	if slices.ContainsFunc(args, setup.Contains) { // many errors would print the argument
 		return cli.Report(std.err, root, cli.Usage(launch.ErrInvitationArgument))

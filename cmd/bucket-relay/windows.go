@@ -45,7 +45,8 @@ func adaptToWindows(cmd *cobra.Command, build uint32) {
 	withoutSudo := strings.NewReplacer("sudo bucket-relay", "bucket-relay")
 	paragraphs := strings.Split(withoutSudo.Replace(cmd.Long), "\n\n")
 	paragraphs = slices.DeleteFunc(paragraphs, func(p string) bool { return strings.Contains(p, "sudo") || strings.Contains(p, "systemd") })
-	cmd.Long, cmd.Example = strings.Join(paragraphs, "\n\n"), withoutSudo.Replace(cmd.Example)
+	cmd.Long = strings.Join(paragraphs, "\n\n")
+	cmd.Example = withoutSudo.Replace(cmd.Example)
 	isTop := !cmd.HasParent() || !cmd.Parent().HasParent()
 	if example := windowsExamples[cmd.Name()]; isTop && example != "" {
 		cmd.Example = example

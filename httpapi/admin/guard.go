@@ -122,7 +122,8 @@ func (s *server) logRejectedToken(r *Request, p httpapi.Problem) {
 	if errors.Is(&p, httpapi.ErrNoToken) && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ~") {
 		return // the short form of a token, which the client now repeats in full
 	}
-	last, now := s.tokenWarned.Load(), time.Now().UnixNano()
+	last := s.tokenWarned.Load()
+	now := time.Now().UnixNano()
 	if now-last >= int64(tokenWarningInterval) && s.tokenWarned.CompareAndSwap(last, now) {
 		s.cfg.Logger.Warn("token rejected", "peer", r.RemoteAddr, "path", r.URL.Path, "request_id", p.RequestID, "reason", p.Detail)
 	}

@@ -35,7 +35,8 @@ func (r *Request) checkContested(name string) error {
 // resolvePath resolves the collector in the path. The cluster in the path may be [httpapi.AnyCluster].
 func (a *arguments) resolvePath() error {
 	r := a.r
-	cluster, name := r.PathValue("name"), r.PathValue("id")
+	cluster := r.PathValue("name")
+	name := r.PathValue("id")
 	isNewID := r.Method == http.MethodPut && fsm.CheckIdent(name) == nil
 	if r.cfg.Names == nil || isNewID || !r.mayUseNames() {
 		return nil
@@ -212,7 +213,8 @@ func selectQueue(serve Handler) Handler {
 		if err != nil {
 			return err
 		}
-		name, outbox := q.Get("queue"), q.Get("spool")
+		name := q.Get("queue")
+		outbox := q.Get("spool")
 		if r.cfg.Names == nil || name+outbox == "" {
 			return serve(w, r)
 		}

@@ -122,7 +122,8 @@ func openAPI(w http.ResponseWriter, _ *Request) error {
 }
 
 func merge(parts []Handlers) Handlers {
-	all, routes := Handlers{}, slices.Concat(api, pages)
+	all := Handlers{}
+	routes := slices.Concat(api, pages)
 	for _, part := range parts {
 		for pattern, h := range part {
 			if !slices.ContainsFunc(routes, func(rt Route) bool { return rt.Pattern() == pattern }) {

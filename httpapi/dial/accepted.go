@@ -101,7 +101,8 @@ func (c *ServerConn) afterRead(n int, err error) bool {
 	defer c.mu.Unlock()
 	c.received += n
 	if c.received >= MinProgress {
-		c.read.progressAt, c.received = time.Now(), 0
+		c.read.progressAt = time.Now()
+		c.received = 0
 	}
 	return n == 0 && errors.Is(err, os.ErrDeadlineExceeded) && c.read.renew(c.Conn.SetReadDeadline)
 }

@@ -68,7 +68,8 @@ func race(ctx context.Context, targets []string, delay time.Duration, connect co
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results, errs := make(chan result), make([]error, len(targets))
+	results := make(chan result)
+	errs := make([]error, len(targets))
 	for started, ended := 0, 0; ; {
 		var due <-chan time.Time
 		if winner == nil && started < len(targets) {

@@ -64,7 +64,8 @@ type Conn struct {
 
 // newConn wraps a connection to address whose handshake has just completed.
 func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
-	to, now := peerOf(conn), time.Now()
+	to := peerOf(conn)
+	now := time.Now()
 	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
 	c.state, c.observed = readSocket(conn)
 	if c.state.least == 0 {
@@ -91,10 +92,12 @@ func (c *Conn) Read(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n > 0 {
-		c.heardAt, c.drainedAt = time.Now(), time.Time{}
+		c.heardAt = time.Now()
+		c.drainedAt = time.Time{}
 		c.received += n
 		if c.received >= MinProgress {
-			c.progressAt, c.received = c.heardAt, 0
+			c.progressAt = c.heardAt
+			c.received = 0
 		}
 	}
 	return n, c.explainLocked(err)
@@ -329,7 +332,8 @@ func (c *Conn) sampleLocked() bool {
 	c.state = s
 	if progressed {
 		acknowledgedAt := time.Now().Add(-s.sinceAck)
-		c.progressAt, c.heardAt = latest(c.progressAt, acknowledgedAt), latest(c.heardAt, acknowledgedAt)
+		c.progressAt = latest(c.progressAt, acknowledgedAt)
+		c.heardAt = latest(c.heardAt, acknowledgedAt)
 		c.paths.recordSample(c.to, Measurement{RoundTrip: s.least, Near: c.near}, s.smoothed)
 		if c.relay != nil {
 			c.paths.recordRelayed(c.peer, c.measurementLocked())

@@ -30,9 +30,11 @@ const (
 // maxQueueTime. 0 means no limit. While the link has unused capacity, the rate and the limit
 // grow with every round trip. queued reports that packets of the connection have had to wait.
 func (s socketState) inFlightLimit(queued bool) int {
-	limit, segments := float64(s.rate)*(s.least+maxQueueTime).Seconds(), minSegments
+	limit := float64(s.rate) * (s.least + maxQueueTime).Seconds()
+	segments := minSegments
 	if !queued {
-		limit, segments = startGain*limit, initialSegments
+		limit = startGain * limit
+		segments = initialSegments
 	}
 	if limit >= maxInFlight {
 		return 0

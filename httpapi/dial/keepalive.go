@@ -54,6 +54,7 @@ func (k *KeepAlive) Record(user string, idle time.Duration, survived bool) {
 	k.drops[user]++
 	if k.drops[user] >= maxDrops {
 		clear(k.drops)
-		k.shortened, k.until = max(minKeepAlive, (idle/2).Truncate(time.Second)), time.Now().Add(shortenedFor)
+		k.shortened = max(minKeepAlive, (idle / 2).Truncate(time.Second))
+		k.until = time.Now().Add(shortenedFor)
 	}
 }

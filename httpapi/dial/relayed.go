@@ -77,7 +77,8 @@ func Through(conn net.Conn, r Relay) *Conn {
 	c.state, c.observed = readSocket(socket)
 	if !c.observed {
 		c.state.least = Of(conn).Measure().RoundTrip
-		c.state.smoothed, c.state.variation = c.state.least, c.state.least/2
+		c.state.smoothed = c.state.least
+		c.state.variation = c.state.least / 2
 	}
 	c.relay.Beyond = max(r.Beyond, r.Total-c.state.least)
 	c.near = isNear(c.to, c.state.least)

@@ -25,7 +25,8 @@ func trackIdle(conn net.Conn, state http.ConnState) {
 	defer l.mu.Unlock()
 	l.unlistLocked(c)
 	if state == http.StateIdle && !c.released {
-		c.idle, c.idleSince = l.idle.PushBack(c), time.Now()
+		c.idle = l.idle.PushBack(c)
+		c.idleSince = time.Now()
 	}
 }
 

@@ -58,7 +58,8 @@ func (b *PacedBody) Read(p []byte) (int, error) {
 	b.left -= time.Since(start)
 	b.got += int64(n)
 	if b.got >= b.quota {
-		b.got, b.left = 0, b.interval
+		b.got = 0
+		b.left = b.interval
 	}
 	switch {
 	case errors.Is(err, io.EOF):

@@ -12,7 +12,8 @@ type arrivals struct {
 
 func (s *survey) newArrivals() arrivals {
 	a := arrivals{byNode: map[[2]string]httpapi.SenderRate{}, bySite: map[[2]string]httpapi.SenderRate{}, unmeasured: map[string]bool{}}
-	measures, clusterOf := map[string]bool{}, map[string]string{}
+	measures := map[string]bool{}
+	clusterOf := map[string]string{}
 	for _, n := range s.nodes {
 		measures[n.id()] = n.Activity.Senders != nil || n.isDown() // a node that is down receives nothing
 	}
@@ -24,9 +25,11 @@ func (s *survey) newArrivals() arrivals {
 	}
 	for _, n := range s.nodes {
 		for _, r := range n.Activity.Senders {
-			sums, key := a.byNode, [2]string{clusterOf[r.Collector], r.Node}
+			sums := a.byNode
+			key := [2]string{clusterOf[r.Collector], r.Node}
 			if r.Node == "" {
-				sums, key[1] = a.bySite, r.Site
+				sums = a.bySite
+				key[1] = r.Site
 			}
 			sums[key] = httpapi.SenderRate{FilesPerS: sums[key].FilesPerS + r.FilesPerS, BytesPerS: sums[key].BytesPerS + r.BytesPerS}
 		}
@@ -36,7 +39,8 @@ func (s *survey) newArrivals() arrivals {
 
 // measure sets the rates of the edge from a site to a cluster.
 func (a arrivals) measure(e *End, site SiteRow, cluster string) {
-	byNode, bySite := a.byNode[[2]string{cluster, site.ID}], a.bySite[[2]string{cluster, site.Name}]
+	byNode := a.byNode[[2]string{cluster, site.ID}]
+	bySite := a.bySite[[2]string{cluster, site.Name}]
 	e.FilesPerS = byNode.FilesPerS + bySite.FilesPerS
 	e.BytesPerS = byNode.BytesPerS + bySite.BytesPerS
 	e.Estimated = a.unmeasured[cluster] && e.FilesPerS > 0

@@ -61,7 +61,8 @@ func (c chains) order(lanes []Lane) func(a, b Lane) int {
 		}
 	}
 	// A depth-first search finishes a stage after all stages that follow it, and skips the edge that closes a loop.
-	finished, count := map[string]int{}, 0
+	finished := map[string]int{}
+	count := 0
 	var search func(name string)
 	search = func(name string) {
 		if _, seen := finished[name]; seen {
@@ -111,7 +112,8 @@ func (c chains) connect(lanes []Lane) {
 				onward = append(onward, next)
 			}
 		}
-		lane.Next, lane.Back = firstFew(onward, maxSimilar, ", "), firstFew(back, maxSimilar, ", ")
+		lane.Next = firstFew(onward, maxSimilar, ", ")
+		lane.Back = firstFew(back, maxSimilar, ", ")
 		for j, e := range lane.To {
 			lane.To[j].Linked = len(e.stages) > 0
 		}

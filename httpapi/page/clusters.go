@@ -98,7 +98,8 @@ func (r *QueueRow) add(n NodeReport, q httpapi.Queue) {
 	if !slices.Contains(r.Nodes, n.id()) {
 		r.Nodes = append(r.Nodes, n.id())
 	}
-	files, oldest := r.Files+q.Files, max(r.OldestS, q.OldestS)
+	files := r.Files + q.Files
+	oldest := max(r.OldestS, q.OldestS)
 	retained := r.Retained.Plus(q.Retained)
 	if affectsFiles(q) {
 		if len(r.In) == 0 || worseFirst(q.Condition().Status, r.Condition().Status) < 0 {
@@ -206,7 +207,8 @@ func (r *QueueRow) setReachability(c httpapi.ClusterCollector, site *SiteRow, fa
 // outboxes. The table is not enough: it reports only whether the collector's node is alive, and a
 // static table reports nothing.
 func (s *survey) failingCollectors() map[string]*httpapi.Target {
-	failing, working := map[string]*httpapi.Target{}, map[string]bool{}
+	failing := map[string]*httpapi.Target{}
+	working := map[string]bool{}
 	for _, n := range s.nodes {
 		rates := n.rates()
 		for _, sp := range n.Spools {

@@ -45,7 +45,8 @@ func (d DirectoryRow) rank() int {
 // newDirectoryRows lists the outboxes of all nodes and sites. A node that is down has the figures of its last response.
 func (s *survey) newDirectoryRows() (rows []DirectoryRow) {
 	for _, n := range s.nodes {
-		seen, node := s.lastSeen[n.id()], DirectoryRow{ID: n.id(), Node: n.Name}
+		seen := s.lastSeen[n.id()]
+		node := DirectoryRow{ID: n.id(), Node: n.Name}
 		if n.Error != "" {
 			node.Status = statusDown
 			node.Reported = seen.at

@@ -98,7 +98,8 @@ func (e *End) worsen(c spool.Condition) {
 func newFlow(all []Lane, f filter) Flow {
 	lanes := []Lane{}
 	for _, lane := range all {
-		from, to := matching(lane.From, f), matching(lane.To, f)
+		from := matching(lane.From, f)
+		to := matching(lane.To, f)
 		switch {
 		case f.matches(lane.Name):
 			lane.estimateSites()
@@ -109,7 +110,8 @@ func newFlow(all []Lane, f filter) Flow {
 		case len(from) == 0:
 			lane.To = to
 		default:
-			lane.From, lane.To = from, to
+			lane.From = from
+			lane.To = to
 		}
 		lanes = append(lanes, lane)
 	}
@@ -128,7 +130,8 @@ func newFlow(all []Lane, f filter) Flow {
 		flow.Hidden += lane.Clusters
 	}
 	for i, lane := range flow.Lanes {
-		flow.Lanes[i].From, flow.Lanes[i].To = fitSenders(foldEnds(lane.From)), fitInboxes(foldEnds(lane.To))
+		flow.Lanes[i].From = fitSenders(foldEnds(lane.From))
+		flow.Lanes[i].To = fitInboxes(foldEnds(lane.To))
 	}
 	slices.SortFunc(flow.Lanes, inOrder)
 	links.connect(flow.Lanes)
@@ -267,7 +270,8 @@ func mergeEnds(ends []End, name string) End {
 			sum.Kind = ""
 		}
 		if worseFirst(e.Status, sum.Status) < 0 {
-			sum.Status, sum.Reason = e.Status, e.Reason
+			sum.Status = e.Status
+			sum.Reason = e.Reason
 		}
 		sum.Count += e.Count
 		sum.Troubled += e.Troubled

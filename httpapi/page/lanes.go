@@ -62,7 +62,8 @@ func (s *survey) newLanes() []Lane {
 	}
 	for _, n := range s.nodes {
 		if n.isDown() {
-			n.Spools, n.Activity = s.lastSeen[n.id()].Spools, httpapi.Activity{}
+			n.Spools = s.lastSeen[n.id()].Spools
+			n.Activity = httpapi.Activity{}
 		}
 		parts.addNode(n)
 	}
@@ -179,7 +180,8 @@ func (p laneParts) lane(c ClusterRow) Lane {
 			end = End{Kind: httpapi.KindInbox, Node: q.Node, Count: 1, Status: spool.StatusOK, Sending: p.sending[q.Queue.Queue]}
 		}
 		if !end.Measured {
-			end.FilesPerS, end.Measured = p.sent[q.Queue.Queue], true
+			end.FilesPerS = p.sent[q.Queue.Queue]
+			end.Measured = true
 		}
 		end.Name = q.Name
 		end.Collector = q.Collector

@@ -94,14 +94,17 @@ func (s *survey) unreadableLists(listed []listedProblem) (all []listedProblem) {
 // describe gives a listed problem its title.
 func (s *survey) describe(listed listedProblem) Problem {
 	p := Problem{ID: listed.ID, Condition: listed.Condition(), Files: listed.Files, OldestS: listed.OldestS, subject: listed.Name}
-	is, are := "is "+listed.Status, "are "+listed.Status
+	is := "is " + listed.Status
+	are := "are " + listed.Status
 	switch listed.Severity {
 	case spool.SeverityWarning:
 		p.Status = statusWarning
-		is, are = "needs attention", "need attention"
+		is = "needs attention"
+		are = "need attention"
 	case spool.SeverityAdvice:
 		p.Status = statusAdvice
-		is, are = "has advice", "have advice"
+		is = "has advice"
+		are = "have advice"
 	}
 	one, many := "Node", "nodes"
 	switch listed.Kind {
@@ -111,40 +114,52 @@ func (s *survey) describe(listed listedProblem) Problem {
 		p.Node = listed.Name
 		if listed.Code == spool.CodeAbsent && !s.responds(listed.Name) {
 			p.Status = statusDown
-			is, are = "is down", "are down"
+			is = "is down"
+			are = "are down"
 		}
 	case string(httpapi.KindOutbox):
-		one, many = "Outbox", "outboxes"
+		one = "Outbox"
+		many = "outboxes"
 		p.Node = listed.node.Name
 		p.subject = listed.Name + " on " + listed.node.Name
 	case string(httpapi.KindInbox):
-		one, many = "Inbox", "inboxes"
+		one = "Inbox"
+		many = "inboxes"
 		p.Node = listed.node.Name
 		_, p.AtWorker = s.workers[spoolID{listed.node.id(), listed.Name}]
 		p.subject = s.names.ofSpool(httpapi.Spool{Kind: httpapi.KindInbox, Name: listed.Name}, listed.node.Name)
 	case httpapi.SourceQueue:
-		one, many = "Queue", "queues"
+		one = "Queue"
+		many = "queues"
 		p.Node = listed.node.Name
 		p.subject = cmp.Or(listed.CollectorName, listed.Name)
 	case httpapi.SourceCluster:
-		one, many = "Cluster", "clusters"
+		one = "Cluster"
+		many = "clusters"
 		p.Cluster = listed.Name
 	case httpapi.SourceSite:
-		one, many = "Site", "sites"
+		one = "Site"
+		many = "sites"
 	case httpapi.SourceExpect:
-		one, many = "Expectation", "expectations"
+		one = "Expectation"
+		many = "expectations"
 	default:
-		p.Title, p.similar = cmp.Or(networkTitles[listed.Code], "The network "+is), "problems concern the network"
+		p.Title = cmp.Or(networkTitles[listed.Code], "The network "+is)
+		p.similar = "problems concern the network"
 		return p
 	}
-	p.Title, p.similar = fmt.Sprintf("%s %s %s", one, p.subject, is), many+" "+are
+	p.Title = fmt.Sprintf("%s %s %s", one, p.subject, is)
+	p.similar = many + " " + are
 	switch listed.Code {
 	case spool.CodeTokenExpiry:
-		p.Title, p.similar = "The token of site "+listed.Name+" expires soon", "sites have a token that expires soon"
+		p.Title = "The token of site " + listed.Name + " expires soon"
+		p.similar = "sites have a token that expires soon"
 	case spool.CodeNotWorker:
-		p.Title, p.similar = "An inbox of a pool is not a worker", "notices name an inbox that is not a worker"
+		p.Title = "An inbox of a pool is not a worker"
+		p.similar = "notices name an inbox that is not a worker"
 	case spool.CodeUnconfigured:
-		p.Title, p.similar = "A removed inbox of "+listed.Name+" is still in the table", "removed inboxes are still in the table"
+		p.Title = "A removed inbox of " + listed.Name + " is still in the table"
+		p.similar = "removed inboxes are still in the table"
 	}
 	return p
 }

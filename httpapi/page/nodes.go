@@ -159,20 +159,24 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 			Condition: conditionOf(sp.Condition()),
 		}
 		if sp.Kind == httpapi.KindOutbox {
-			row.Label, row.Queues = sp.Name, n.queuesOf(sp.Name, names)
+			row.Label = sp.Name
+			row.Queues = n.queuesOf(sp.Name, names)
 			row.Paused = slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return p.Kind == httpapi.PauseOutbox && p.Name == sp.Name })
 		}
 		if sp.Outbox != nil {
-			row.SavedBytes, row.PreviousVersionBytes = sp.Outbox.SavedBytes, sp.Outbox.PreviousVersionBytes
+			row.SavedBytes = sp.Outbox.SavedBytes
+			row.PreviousVersionBytes = sp.Outbox.PreviousVersionBytes
 		}
 		if sp.Inbox != nil {
 			row.Files = 0
 			row.OldestS = 0
 			row.LastFile = sp.Inbox.LastFile
 			if sp.Inbox.Published == 0 {
-				row.LastFile, row.IdleSince = nil, row.LastFile
+				row.IdleSince = row.LastFile
+				row.LastFile = nil
 			}
-			row.Acknowledge, row.Unprotected = sp.Inbox.Acknowledge, sp.Inbox.Unprotected
+			row.Acknowledge = sp.Inbox.Acknowledge
+			row.Unprotected = sp.Inbox.Unprotected
 			if u := sp.Inbox.Unread; u != nil {
 				row.Files = u.Files
 				if u.Oldest != nil {

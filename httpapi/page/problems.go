@@ -72,7 +72,8 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 		}
 		first := similar[0]
 		group := Problem{ID: "group " + string(first.Status) + " " + first.similar, Title: number(len(similar)) + " " + first.similar, Members: len(similar)}
-		group.Status, group.Remedy = first.Status, first.Remedy
+		group.Status = first.Status
+		group.Remedy = first.Remedy
 		group.AtWorker = first.AtWorker
 		var subjects []string
 		for _, p := range similar {
@@ -84,7 +85,8 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 			}
 		}
 		if first.Queue != nil {
-			group.Files, group.Deliveries = 0, group.Files
+			group.Deliveries = group.Files
+			group.Files = 0
 		}
 		group.Reason = firstFew(subjects, 4, ", ")
 		listed = append(listed, group)

@@ -11,14 +11,17 @@ import (
 // A node does not report which files its queues share. If an outbox has files for several clusters,
 // the longest queue of a cluster in mode all stands for the others.
 func queuedByCluster(sp httpapi.Spool, table httpapi.Clusters) map[string]int {
-	files, longest := map[string]int{}, map[string]int{}
+	files := map[string]int{}
+	longest := map[string]int{}
 	for _, t := range sp.Targets {
 		if n := t.Queued + t.InFlight; n > 0 {
-			files[t.Cluster], longest[t.Cluster] = files[t.Cluster]+n, max(longest[t.Cluster], n)
+			files[t.Cluster] += n
+			longest[t.Cluster] = max(longest[t.Cluster], n)
 		}
 	}
 	for _, pool := range sp.Pools {
-		files[pool.Cluster], longest[pool.Cluster] = files[pool.Cluster]+pool.Files, longest[pool.Cluster]+pool.Files
+		files[pool.Cluster] += pool.Files
+		longest[pool.Cluster] += pool.Files
 	}
 	for cluster, sum := range files {
 		if len(files) == 1 && sp.Copy != nil {

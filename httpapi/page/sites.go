@@ -169,10 +169,12 @@ func expiresSoon(site httpapi.Site, now time.Time) bool {
 // setClusters sets what the site may send and collect. Without a record of its rights, it sets what the site does.
 func (r *SiteRow) setClusters(site httpapi.Site, collects []string) {
 	if state, note := site.RightsState(); note != "" {
-		r.RightsState, r.RightsNote = state, note
+		r.RightsState = state
+		r.RightsNote = note
 	}
 	if site.Rights != nil {
-		r.Sends, r.Collects = site.Rights.Send, site.Rights.Collect
+		r.Sends = site.Rights.Send
+		r.Collects = site.Rights.Collect
 		return
 	}
 	r.Collects = collects

@@ -65,7 +65,8 @@ func (p listedProblem) isAvailability() bool {
 
 // present returns the entries for a listed problem. The entries of several nodes have the same id if they say the same.
 func (x subjects) present(listed listedProblem) []Problem {
-	p, isExplained := x.describe(listed), false
+	p := x.describe(listed)
+	isExplained := false
 	switch {
 	case listed.Kind == httpapi.SourceSite:
 		x.addSite(&p, listed.Name)
@@ -98,7 +99,8 @@ func (x subjects) addSite(p *Problem, name string) {
 	}
 	p.ID = "site " + site.ID
 	p.Status = site.Status
-	p.Title, p.similar = "Site "+name+" is "+state, "sites are "+state
+	p.Title = "Site " + name + " is " + state
+	p.similar = "sites are " + state
 	if site.WorkerOf != "" {
 		p.Title = "Worker " + name + " is " + state
 		p.similar = "workers of " + site.WorkerOf + " are " + state
@@ -115,13 +117,16 @@ func (x subjects) addQueue(p *Problem, name string) (isExplained bool) {
 		return false
 	}
 	p.ID = fmt.Sprintf("queue %s %s %s", name, p.Status, p.Code)
-	p.Cluster, p.Queue = q.Cluster, q
+	p.Cluster = q.Cluster
+	p.Queue = q
 	p.Node = ""
 	p.subject = q.Name
 	p.Title = fmt.Sprintf("Files for %s are %s", q.Name, p.Status)
-	p.Files, p.OldestS = max(p.Files, q.Files), max(p.OldestS, q.OldestS)
+	p.Files = max(p.Files, q.Files)
+	p.OldestS = max(p.OldestS, q.OldestS)
 	if p.Files > q.Files { // a node lists one problem for all queues with the same cause
-		p.Files, p.Deliveries = 0, p.Files
+		p.Deliveries = p.Files
+		p.Files = 0
 	}
 	if q.Vanished && q.Condition().OK() && p.Status == spool.StatusWaiting {
 		p.Status = statusVanished
@@ -165,9 +170,11 @@ func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 	switch {
 	case x.downClusters[name]:
 		p.Status = statusDown
-		p.Title, p.similar = "Cluster "+name+" has no reachable inbox", "clusters have no reachable inbox"
+		p.Title = "Cluster " + name + " has no reachable inbox"
+		p.similar = "clusters have no reachable inbox"
 		if slices.ContainsFunc(c.queues, QueueRow.isFailing) {
-			p.Title, p.similar = "Deliveries to cluster "+name+" fail", "clusters have failing deliveries"
+			p.Title = "Deliveries to cluster " + name + " fail"
+			p.similar = "clusters have failing deliveries"
 		}
 		p.Files = c.Files - c.AtSites
 		p.OldestS = c.OldestS
@@ -177,18 +184,23 @@ func (x subjects) addCluster(p *Problem, name string) (isExplained bool) {
 		isOfOneSite := c.Collectors == 1 && x.siteByName[c.queues[0].Node] != nil
 		return isOfOneSite && p.Queue == nil && x.absentNodes[c.queues[0].nodeID]
 	case isTroubled(c.availability().Status):
-		p.Title, p.similar = "Cluster "+name+" cannot receive files", "clusters cannot receive files"
+		p.Title = "Cluster " + name + " cannot receive files"
+		p.similar = "clusters cannot receive files"
 		return false
 	case len(unexplained) == 1:
 		p.Queue = &unexplained[0]
-		p.Title, p.similar = "Inbox "+p.Queue.Name+" is unreachable", "inboxes are unreachable"
+		p.Title = "Inbox " + p.Queue.Name + " is unreachable"
+		p.similar = "inboxes are unreachable"
 		if p.Queue.isFailing() {
-			p.Title, p.similar = "Deliveries to inbox "+p.Queue.Name+" fail", "inboxes have failing deliveries"
+			p.Title = "Deliveries to inbox " + p.Queue.Name + " fail"
+			p.similar = "inboxes have failing deliveries"
 		}
 	case slices.ContainsFunc(unexplained, QueueRow.isFailing):
-		p.Title, p.similar = "Deliveries to some inboxes of cluster "+name+" fail", "clusters have failing inboxes"
+		p.Title = "Deliveries to some inboxes of cluster " + name + " fail"
+		p.similar = "clusters have failing inboxes"
 	default:
-		p.Title, p.similar = "Cluster "+name+" has unreachable inboxes", "clusters have unreachable inboxes"
+		p.Title = "Cluster " + name + " has unreachable inboxes"
+		p.similar = "clusters have unreachable inboxes"
 	}
 	return len(reasons) > 0 && len(unexplained) == 0
 }
@@ -200,9 +212,11 @@ func addExpectation(p *Problem, listed listedProblem) {
 			continue
 		}
 		p.ID = "expect " + e.Name + " " + listed.Reason
-		p.Title, p.similar = "Expected files of "+e.Name+" cannot be checked", "expectations cannot be checked"
+		p.Title = "Expected files of " + e.Name + " cannot be checked"
+		p.similar = "expectations cannot be checked"
 		if e.State == httpapi.ExpectMissing {
-			p.Title, p.similar = "Expected files of "+e.Name+" did not arrive", "expectations have missing files"
+			p.Title = "Expected files of " + e.Name + " did not arrive"
+			p.similar = "expectations have missing files"
 		}
 	}
 }
@@ -215,7 +229,8 @@ func (x subjects) addDeadLetters(p *Problem, listed listedProblem) {
 	p.Dead = &x.deadRows[i]
 	p.Node = ""
 	p.Files = 0 // they are not queued
-	p.Title, p.similar = number(p.Dead.Files)+" dead letters in "+p.Dead.Label, "outboxes or inboxes have dead letters"
+	p.Title = number(p.Dead.Files) + " dead letters in " + p.Dead.Label
+	p.similar = "outboxes or inboxes have dead letters"
 	if p.Dead.Files == 1 {
 		p.Title = "1 dead letter in " + p.Dead.Label
 	}

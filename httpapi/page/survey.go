@@ -62,7 +62,8 @@ func QueryWithActivity(ctx context.Context, c *httpapi.Client) (NodeReport, erro
 	wg.Go(func() { list, listErr = c.Problems(ctx) })
 	report, err := Query(ctx, c)
 	wg.Wait()
-	report.Activity, report.Problems = activity, list.Problems
+	report.Activity = activity
+	report.Problems = list.Problems
 	if !errors.Is(listErr, httpapi.ErrNotFound) {
 		err = cmp.Or(err, listErr)
 	}
@@ -125,7 +126,9 @@ func takeSurvey(ctx context.Context, network Network, rights fsm.Table, previous
 			s.lastSeen[n.id()] = seenReport{s.nodes[i], s.at}
 			continue
 		}
-		s.nodes[i].Spools, s.nodes[i].Queues = nil, nil // the response may be incomplete
+		// the response may be incomplete
+		s.nodes[i].Spools = nil
+		s.nodes[i].Queues = nil
 		if seen, ok := previous.lastSeen[n.id()]; ok {
 			s.lastSeen[n.id()] = seen
 		}
@@ -140,7 +143,8 @@ func takeSurvey(ctx context.Context, network Network, rights fsm.Table, previous
 	s.deadRows = s.newDeadRows()
 	s.directories = s.newDirectoryRows()
 	s.problems, s.problemGroups = groupProblems(s.findProblems())
-	s.lanes, s.chart = s.newLanes(), s.newChart()
+	s.lanes = s.newLanes()
+	s.chart = s.newChart()
 	return s, nil
 }
 

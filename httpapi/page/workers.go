@@ -31,7 +31,8 @@ func workloadOf(spools ...httpapi.Spool) (sum Workload) {
 		}
 		one := Workload{Workers: 1, Files: sp.Work.Files, OldestS: sp.Work.OldestS, FilesPerS: sp.Work.FilesPerS}
 		if one.Files > 0 && sp.Work.State != httpapi.WorkOK {
-			one.Delay, one.Delayed = sp.Work.State, 1
+			one.Delay = sp.Work.State
+			one.Delayed = 1
 		}
 		if sp.Work.State == httpapi.WorkStopped {
 			one.Stopped = 1
@@ -53,7 +54,8 @@ func (w Workload) plus(other Workload) Workload {
 	case other.Delay == w.Delay:
 		w.Delayed += other.Delayed
 	case other.rank() < w.rank():
-		w.Delay, w.Delayed = other.Delay, other.Delayed
+		w.Delay = other.Delay
+		w.Delayed = other.Delayed
 	}
 	return w
 }

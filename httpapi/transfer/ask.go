@@ -80,7 +80,8 @@ func encodeQuery(keys []askedKey) []byte {
 	for len(keys) > 0 {
 		first, n := keys[0], 1
 		if !first.isID() {
-			b, keys = appendString(append(b, 0), first.key), keys[1:]
+			b = appendString(append(b, 0), first.key)
+			keys = keys[1:]
 			continue
 		}
 		for n < len(keys) && keys[n].id.Spool == first.id.Spool && keys[n].id.Epoch == first.id.Epoch {

@@ -283,7 +283,8 @@ func parsePart(h http.Header) (link.Offer, error) {
 	if o.digestFollows {
 		return link.Offer{}, fmt.Errorf("%w: %s is not allowed in a part, which has no trailer", httpapi.ErrBadHeader, headerDigestFollows)
 	}
-	o.Name, o.Size = name, size
+	o.Name = name
+	o.Size = size
 	return o.Offer, nil
 }
 

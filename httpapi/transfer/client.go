@@ -103,8 +103,10 @@ func NewClient(cfg ClientConfig) *Client {
 	}
 	known := &peers{from: cfg.Access.From, mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
 	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, peers: known, tallies: cfg.Tallies, pooled: known.transport(transport)}
-	transport.MaxIdle, transport.Expect = 0, 24*time.Hour
-	c.oneShot, c.oneShotConfig = known.transport(transport), transport
+	transport.MaxIdle = 0
+	transport.Expect = 24 * time.Hour
+	c.oneShot = known.transport(transport)
+	c.oneShotConfig = transport
 	return c
 }
 
@@ -204,14 +206,16 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 		h.Set(headerLength, formatCount(o.Size))
 	}
 	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: receiptTimeout(o.Size), access: c.access, peer: c.peers.get(to.Address)}
-	x.mayResume, x.noReplay = offset == 0, target != ""
+	x.mayResume = offset == 0
+	x.noReplay = target != ""
 	if paced, ok := o.Body.(link.PacedBody); ok {
 		x.maxRead = paced.MaxRead()
 	}
 	var hashed *hashedFile
 	if o.LateDigest != nil {
 		hashed = newHashedFile(x.body, o)
-		x.body, x.trailer = hashed, hashed.trailer
+		x.body = hashed
+		x.trailer = hashed.trailer
 	}
 	if err := c.send(ctx, x, via, req, to); err != nil {
 		return spool.Receipt{}, err

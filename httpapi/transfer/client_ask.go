@@ -90,7 +90,8 @@ func (c *Client) prepareQuery(ctx context.Context, req *http.Request, to link.En
 	req.Header[headerKey] = nil // is not sent, but lets the transport retry when a reused connection breaks
 	if len(query) > 0 {
 		req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(query)), nil }
-		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(query)), int64(len(query))
+		req.Body = io.NopCloser(bytes.NewReader(query))
+		req.ContentLength = int64(len(query))
 	}
 	// The response releases files, so it needs a connection that would be allowed to carry them.
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{

@@ -52,7 +52,8 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 
 // postBatch sends a batch and checks the results.
 func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]spool.Result, error) {
-	req, offers := c.newRequest(http.MethodPost, to, ""), b.offers
+	req := c.newRequest(http.MethodPost, to, "")
+	offers := b.offers
 	req.Header.Set("Content-Type", b.contentType())
 	if len(offers) > 0 {
 		setOrder(req.Header, offers[0])
@@ -79,7 +80,8 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 		} else if err := checkReceipt(r.Receipt, offers[i]); err != nil {
 			results[i] = spool.Result{Err: err}
 		} else {
-			results[i].Receipt.Retain, results[i].Receipt.WantsPatches = asksToRetain(x.resp), wantsPatches
+			results[i].Receipt.Retain = asksToRetain(x.resp)
+			results[i].Receipt.WantsPatches = wantsPatches
 			results[i].Receipt.UsesPositions = usesPositions(x.resp)
 			results[i].Receipt.Load = load
 		}
@@ -184,7 +186,8 @@ func (x *exchange) checkBatchResponse(contentType string) error {
 	e := x.rejection()
 	foreign := e.Code == httpapi.CodeNoProblem && e.Outcome == link.Transient && status != http.StatusRequestTimeout
 	if e.Outcome == link.Permanent || foreign {
-		e.Outcome, e.Code = link.Transient, link.CodeNoBatch
+		e.Outcome = link.Transient
+		e.Code = link.CodeNoBatch
 	}
 	return x.withEarlierTries(e)
 }

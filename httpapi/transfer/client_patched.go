@@ -29,7 +29,8 @@ func (c *Client) putPatched(ctx context.Context, to link.Endpoint, o link.Offer,
 	if offset != fromStart {
 		h.Set(headerOffset, formatCount(offset))
 	}
-	size, work := o.Patch.Size-start, o.Patch.BaseSize+o.Size
+	size := o.Patch.Size - start
+	work := o.Patch.BaseSize + o.Size
 	x := &exchange{
 		body:      io.NewSectionReader(o.Body, start, size),
 		size:      size,

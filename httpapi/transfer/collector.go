@@ -379,7 +379,8 @@ func (c *Collector) receipt(r spool.Receipt, err error, d *delivery) (spool.Rece
 		err = nil
 	}
 	if settled, ok := errors.AsType[*spool.SettledError](err); ok {
-		r, err = spool.Receipt{ID: settled.ID, Name: d.Name, Duplicate: true, Settled: true}, nil
+		r = spool.Receipt{ID: settled.ID, Name: d.Name, Duplicate: true, Settled: true}
+		err = nil
 	}
 	if d.hasAlias() {
 		r.ID = d.Key

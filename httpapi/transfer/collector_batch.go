@@ -256,7 +256,8 @@ func (b *batchRun) setResult(part *delivery, r spool.Receipt, err error) {
 	receipt, err := b.receipt(r, err, part)
 	if err != nil {
 		p := httpapi.ProblemOf(err)
-		b.results[part.number].Err, b.failed = p, true
+		b.results[part.number].Err = p
+		b.failed = true
 		b.logRejection(p, err, "peer", b.peer, "item", part.Key, "name", part.Name)
 		return
 	}

@@ -188,7 +188,8 @@ func (c *Collector) finish(d *delivery, st spool.Staging, beginErr error, body i
 		// discarded a small piece.
 		p, err := d.inbox().Progress(d.scopedKey)
 		if errors.Is(err, spool.ErrUnknown) {
-			p, err = spool.Progress{Size: -1}, nil
+			p = spool.Progress{Size: -1}
+			err = nil
 		}
 		return progressResponse(p), err
 	}
@@ -265,7 +266,8 @@ func (c *Collector) head(r *http.Request) (responseFunc, error) {
 // progressResponse responds 200 if the file is published, and 204 otherwise.
 func progressResponse(p spool.Progress) responseFunc {
 	return func(w http.ResponseWriter) {
-		h, done := w.Header(), p.Settled || p.Receipt != nil
+		h := w.Header()
+		done := p.Settled || p.Receipt != nil
 		h.Set(headerComplete, formatBool(done))
 		if !p.Settled { // the size of a settled file is no longer known
 			h.Set(headerOffset, formatCount(p.Offset))
@@ -339,7 +341,8 @@ func fill(w io.Writer, r io.Reader, buf, other []byte) (total int64, err error) 
 		total += int64(n)
 		if readErr == nil && other != nil {
 			written = writeAsync(w, buf)
-			buf, other = other, buf[:cap(buf)]
+			buf, other = other, buf
+			other = other[:cap(other)]
 			continue
 		}
 		if n > 0 {

@@ -69,7 +69,8 @@ func (u *upload) tryAcquire(scopedKey string) *upload {
 	if u.all.byKey == nil {
 		u.all.byKey = make(map[string]*upload)
 	}
-	u.all.byKey[scopedKey], u.keys = u, append(u.keys, scopedKey)
+	u.all.byKey[scopedKey] = u
+	u.keys = append(u.keys, scopedKey)
 	return u
 }
 

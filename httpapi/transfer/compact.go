@@ -96,7 +96,8 @@ func newCompactBatch(offers []link.Offer) *batch {
 // loadSmallFiles reports which small files match their digests. It replaces a body that is not in
 // memory with a copy, so that the bytes that were checked are the bytes that are sent.
 func loadSmallFiles(offers []link.Offer) (intact []bool) {
-	intact, scratch := make([]bool, len(offers)), make([]byte, maxGroupedBytes)
+	intact = make([]bool, len(offers))
+	scratch := make([]byte, maxGroupedBytes)
 	for i, o := range offers {
 		if o.Size > maxGroupedBytes {
 			continue
@@ -132,7 +133,8 @@ func (w *compactWriter) appendGroup(offers []link.Offer) {
 
 // appendRecord appends the fields that precede a file's content.
 func (w *compactWriter) appendRecord(o link.Offer) {
-	flagsAt, b := len(w.frame), append(w.frame, 0)
+	flagsAt := len(w.frame)
+	b := append(w.frame, 0)
 	b = appendDelta(b, w.previous.Key, o.Key)
 	b = appendDelta(b, w.previous.Name, o.Name)
 	b = binary.AppendUvarint(b, uint64(o.Size))
@@ -162,7 +164,8 @@ func (w *compactWriter) appendRecord(o link.Offer) {
 		b[flagsAt] |= flagPosition
 		b = appendDelta(b, w.previous.Position.String(), o.Position.String())
 	}
-	w.frame, w.previous = b, o
+	w.frame = b
+	w.previous = o
 	w.ends = append(w.ends, len(b))
 	w.size += o.Size
 }

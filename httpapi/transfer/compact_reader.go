@@ -67,7 +67,8 @@ func (r *compactReader) nextPart() (o link.Offer, rejected, err error) {
 		r.fill(digest[:])
 		if count == 1 {
 			file := r.record(maxBatchPartBytes)
-			file.offer.Digest, r.content = &digest, io.LimitedReader{R: r.in, N: file.offer.Size}
+			file.offer.Digest = &digest
+			r.content = io.LimitedReader{R: r.in, N: file.offer.Size}
 			return file.offer, file.err, r.err
 		}
 		r.readGroup(count, digest)
@@ -76,7 +77,8 @@ func (r *compactReader) nextPart() (o link.Offer, rejected, err error) {
 		}
 	}
 	file := r.group[0]
-	r.group, r.content = r.group[1:], io.LimitedReader{R: bytes.NewReader(file.content), N: file.offer.Size}
+	r.group = r.group[1:]
+	r.content = io.LimitedReader{R: bytes.NewReader(file.content), N: file.offer.Size}
 	return file.offer, file.err, nil
 }
 
@@ -100,11 +102,13 @@ func (r *compactReader) readGroup(count int, want spool.Digest) {
 		r.fail(errCompact)
 		return
 	}
-	group, list := make([]record, count), newFileList()
+	group := make([]record, count)
+	list := newFileList()
 	r.buffer = r.buffer[:0]
 	for i := range group {
 		file := r.record(maxGroupedBytes)
-		start, end := len(r.buffer), len(r.buffer)+int(file.offer.Size)
+		start := len(r.buffer)
+		end := len(r.buffer) + int(file.offer.Size)
 		r.buffer = slices.Grow(r.buffer, end-start)[:end]
 		file.content = r.buffer[start:]
 		r.fill(file.content)
@@ -125,7 +129,8 @@ func (r *compactReader) readGroup(count int, want spool.Digest) {
 
 // record reads the fields that precede the content of a file of at most maxSize bytes.
 func (r *compactReader) record(maxSize uint64) (file record) {
-	flags, o := r.byte(), &file.offer
+	flags := r.byte()
+	o := &file.offer
 	if flags&^knownFlags != 0 {
 		r.fail(errCompact)
 	}

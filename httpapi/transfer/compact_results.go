@@ -23,7 +23,8 @@ type summary struct {
 
 // encodeCompactResults returns the response to a compact batch.
 func encodeCompactResults(collector string, results []spool.Result) []byte {
-	s, list := summary{Files: len(results), Collector: collector, Durability: DurabilityGroup}, newFileList()
+	s := summary{Files: len(results), Collector: collector, Durability: DurabilityGroup}
+	list := newFileList()
 	var listed []spool.Result
 	for i, result := range results {
 		r := &results[i].Receipt
@@ -32,7 +33,8 @@ func encodeCompactResults(collector string, results []spool.Result) []byte {
 			list.add(r.ID, r.Size, &r.SHA256)
 			continue
 		}
-		s.Listed, listed = append(s.Listed, i), append(listed, result)
+		s.Listed = append(s.Listed, i)
+		listed = append(listed, result)
 	}
 	s.SHA256 = list.sum()
 	line, _ := json.Marshal(s) // strings and numbers always marshal
@@ -62,7 +64,8 @@ func decodeCompactResults(r io.Reader, offers []link.Offer) ([]spool.Result, err
 	if s.Files < 0 || s.Files > len(offers) || len(listed) != len(s.Listed) {
 		return nil, errors.New("the batch response has the wrong number of results")
 	}
-	results, list := make([]spool.Result, s.Files), newFileList()
+	results := make([]spool.Result, s.Files)
+	list := newFileList()
 	for i, o := range offers[:s.Files] {
 		if len(listed) > 0 && s.Listed[0] == i {
 			results[i] = listed[0]

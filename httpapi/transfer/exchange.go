@@ -139,7 +139,9 @@ func (x *exchange) setBody(req *http.Request) error {
 		x.left.Store(x.size)
 		req.GetBody = x.open
 		if x.trailer != nil {
-			req.Trailer, req.ContentLength = x.trailer, -1 // a trailer needs chunked encoding
+			// a trailer needs chunked encoding
+			req.Trailer = x.trailer
+			req.ContentLength = -1
 		}
 	} else {
 		small := make([]byte, x.size)
@@ -316,7 +318,8 @@ func (x *exchange) failed(address string, err error) *link.Error {
 		// Fewer bytes were sent than announced, so no collector publishes the file.
 		return &link.Error{Outcome: link.Transient, Code: link.CodeSource, Detail: x.readErr.Error(), Err: x.readErr}
 	case errors.Is(context.Cause(x.ctx), errResponseTimeout):
-		e.Code, e.Err = link.CodeNoAnswer, errResponseTimeout
+		e.Code = link.CodeNoAnswer
+		e.Err = errResponseTimeout
 		e.Detail = fmt.Sprintf("no response for %v", x.timeout.Round(100*time.Millisecond))
 	case x.caller.Err() != nil:
 		e.Code = link.CodeCanceled

@@ -131,7 +131,8 @@ func errorFromProblem(p *httpapi.Problem, sent bool) *link.Error {
 		e.Code = link.CodePaused
 	}
 	if p.Status < 400 {
-		e.Code, e.Detail = link.CodeRedirect, fmt.Sprintf("the server responded %d, and redirects are not followed", p.Status)
+		e.Code = link.CodeRedirect
+		e.Detail = fmt.Sprintf("the server responded %d, and redirects are not followed", p.Status)
 	}
 	return e
 }

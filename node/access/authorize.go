@@ -119,7 +119,8 @@ func newToken() message.Subject { return message.Run("token new").Mention() }
 
 // scopesFor returns the token scopes that each grant a right, starting with admin.
 func scopesFor(right httpapi.Right, cluster string) []string {
-	send, collect := keyring.ScopeSend+cmp.Or(cluster, "*"), keyring.ScopeCollect+cmp.Or(cluster, "*")
+	send := keyring.ScopeSend + cmp.Or(cluster, "*")
+	collect := keyring.ScopeCollect + cmp.Or(cluster, "*")
 	switch right {
 	case httpapi.RightDeliver:
 		return []string{keyring.ScopeAdmin, send}

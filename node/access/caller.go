@@ -50,7 +50,8 @@ func (c *Control) Sender(r *http.Request) spool.Sender {
 	if c.guard == nil {
 		return spool.Sender{Proof: spool.ProofUnavailable}
 	}
-	from, who := peerOf(r.Context()), c.guard.PeerOf(r.TLS)
+	from := peerOf(r.Context())
+	who := c.guard.PeerOf(r.TLS)
 	token := from.token
 	switch {
 	case who.Member:

@@ -118,7 +118,8 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 func (cc *clientCredentials) loadOrCreate(path string) error {
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		cc.key, cc.isNew = keyring.NewClientKey(), true
+		cc.key = keyring.NewClientKey()
+		cc.isNew = true
 		if err := cc.save(keyring.Credentials{}); err != nil {
 			return err
 		}
@@ -244,7 +245,8 @@ func (cc *clientCredentials) installRenewal(got Certified) error {
 	if cc.renewErr != nil {
 		return cc.renewErr
 	}
-	cc.token, cc.issued = text, got.Credentials
+	cc.token = text
+	cc.issued = got.Credentials
 	return nil
 }
 
@@ -273,7 +275,8 @@ func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
 	}
 	var pending retry.Backoff // between requests for a token that the table announces
 	for ctx.Err() == nil {
-		had, before := c.client.certificateErr() == nil, c.client.current.Load().text
+		had := c.client.certificateErr() == nil
+		before := c.client.current.Load().text
 		table, _ := c.network.Table()
 		c.client.wantsNewKey = c.client.isOfferedNewKey(table)
 		if !c.client.renewWithRetries(ctx, servers) {

@@ -43,7 +43,8 @@ func firstGrant(t keyring.Token) fsm.Grant {
 	if t.Renews {
 		g.LifetimeMS = t.Expires.Sub(t.Made).Milliseconds()
 	} else {
-		g.ExpiresMS, g.HardLimit = t.Expires.UnixMilli(), true
+		g.ExpiresMS = t.Expires.UnixMilli()
+		g.HardLimit = true
 	}
 	return g
 }
@@ -103,7 +104,8 @@ func successor(current keyring.Token, asker device, table fsm.Table, now time.Ti
 	next.Renews = g.Renews()
 	next.Options = g.ActiveOptions()
 	next.Subdirectories = g.Subdirectories
-	next.Made, next.Expires = now.UTC().Truncate(time.Second), time.UnixMilli(g.ExpiresMS).UTC()
+	next.Made = now.UTC().Truncate(time.Second)
+	next.Expires = time.UnixMilli(g.ExpiresMS).UTC()
 	if g.Renews() {
 		next.Expires = next.Made.Add(time.Duration(g.LifetimeMS) * time.Millisecond)
 	}

@@ -122,7 +122,8 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		Options:   req.Options,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
-	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(scopes, inv.Options), raw), token.ID
+	out.Invitation = keyring.InvitationText(config.InvitationVersion(scopes, inv.Options), raw)
+	out.TokenID = token.ID
 	return out, nil
 }
 

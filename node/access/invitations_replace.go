@@ -44,7 +44,8 @@ func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.Invitation
 		Subdirectories: done.Request.Subdirectories,
 	}
 	raw, _ := json.Marshal(inv) // strings always encode
-	out.Invitation, out.TokenID = keyring.InvitationText(config.InvitationVersion(done.Request.Scopes, inv.Options), raw), done.Token.ID
+	out.Invitation = keyring.InvitationText(config.InvitationVersion(done.Request.Scopes, inv.Options), raw)
+	out.TokenID = done.Token.ID
 	return out, nil
 }
 

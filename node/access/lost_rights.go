@@ -53,8 +53,10 @@ func switchedOn(g fsm.Grant) map[string]bool {
 
 // DifferingParts returns the sorted parts in which two grants differ.
 func DifferingParts(a, b fsm.Grant) (parts []string) {
-	inA, inB := switchedOn(a), switchedOn(b)
-	valuesOfA, valuesOfB := SendOptionParts(a.ActiveSendOptions()), SendOptionParts(b.ActiveSendOptions())
+	inA := switchedOn(a)
+	inB := switchedOn(b)
+	valuesOfA := SendOptionParts(a.ActiveSendOptions())
+	valuesOfB := SendOptionParts(b.ActiveSendOptions())
 	for _, part := range slices.Concat(slices.Collect(maps.Keys(inA)), slices.Collect(maps.Keys(inB))) {
 		if inA[part] != inB[part] || valuesOfA[part] != valuesOfB[part] {
 			parts = append(parts, part)
@@ -69,7 +71,8 @@ func DifferingParts(a, b fsm.Grant) (parts []string) {
 // DescribeDifference says which parts only a site's token has, and which only the network's grant has.
 func DescribeDifference(network, token fsm.Grant) string {
 	var inToken, inNetwork, clauses []string
-	isInToken, values := switchedOn(token), SendOptionParts(token.ActiveSendOptions())
+	isInToken := switchedOn(token)
+	values := SendOptionParts(token.ActiveSendOptions())
 	for _, part := range DifferingParts(network, token) {
 		switch {
 		case part == PartLifetime:
@@ -93,7 +96,8 @@ func DescribeDifference(network, token fsm.Grant) string {
 
 // WithParts returns g with some parts as they are in from. The options of an inbox that from lacks stay as they are.
 func WithParts(g, from fsm.Grant, parts []string) fsm.Grant {
-	isOn, options := switchedOn(from), g.Options
+	isOn := switchedOn(from)
+	options := g.Options
 	for _, part := range parts {
 		name, isOption := strings.CutPrefix(part, optionPrefix)
 		cluster, option, _ := strings.Cut(name, ",")
@@ -193,8 +197,10 @@ func withheldSuccessor(current keyring.Token, g, merged fsm.Grant, now time.Time
 		next.SendOptions = merged.ActiveSendOptions()
 	}
 	if mayExtend := merged.Renews() && merged.LifetimeMS <= g.LifetimeMS; mayExtend && (due || isRenewalDue(current, merged, now)) {
-		next.Renews, next.Made = true, now.UTC().Truncate(time.Second)
-		next.Expires, due = next.Made.Add(time.Duration(merged.LifetimeMS)*time.Millisecond), true
+		next.Renews = true
+		next.Made = now.UTC().Truncate(time.Second)
+		next.Expires = next.Made.Add(time.Duration(merged.LifetimeMS) * time.Millisecond)
+		due = true
 	}
 	return next, due
 }

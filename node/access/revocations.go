@@ -58,7 +58,8 @@ func (c *Control) UnlistedRevocations() []string {
 	if c.revocations == nil {
 		return nil
 	}
-	known, since := c.revocations.All(), max(time.Now().Add(-unlistedReportTime).Unix(), 0)
+	known := c.revocations.All()
+	since := max(time.Now().Add(-unlistedReportTime).Unix(), 0)
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(known)), func(id string) bool { return known[id] <= since })
 	slices.SortFunc(ids, func(a, b string) int { return cmp.Or(cmp.Compare(known[b], known[a]), cmp.Compare(a, b)) })
 	return ids[:min(len(ids), httpapi.MaxUnlistedRevocations)]

@@ -121,7 +121,8 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 			if next.Key != token.Key {
 				r.ChangeLog().Info("site carried over to the new network key", "site", next.Holder, "node", asker.node, "network_key", next.Key)
 			}
-			token, out.Token = next, ring.SignAgain(next, next.Key)
+			token = next
+			out.Token = ring.SignAgain(next, next.Key)
 		}
 	}
 	out.Credentials, err = ring.Issue(req.Key, token, time.Now())

@@ -125,7 +125,8 @@ func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.T
 		if err := rs.PutGrants(ctx, []fsm.Grant{firstGrant(token)}); err != nil {
 			return httpapi.Token{}, err
 		}
-		out.Site, out.Renews = req.Site, req.Renew
+		out.Site = req.Site
+		out.Renews = req.Renew
 	}
 	out.Text = text
 	return out, nil

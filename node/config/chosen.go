@@ -41,7 +41,8 @@ func (c Collector) ChosenOptions() []string {
 
 // differences returns the options that turn the default entry into the given entry.
 func (s Schema) differences(entry, defaults reflect.Value) Options {
-	o, usual := s.optionsOf(entry), s.optionsOf(defaults)
+	o := s.optionsOf(entry)
+	usual := s.optionsOf(defaults)
 	for _, f := range s.simpleFields(entry) {
 		if o[f.name] == usual[f.name] {
 			delete(o, f.name)

@@ -163,14 +163,16 @@ func (c *Config) staticEntry(col Collector, named map[fsm.CollectorID]bool) (fou
 		if ok {
 			return fsm.Collector{}, false // ambiguous
 		}
-		found, ok = e, true
+		found = e
+		ok = true
 	}
 	return found, ok
 }
 
 // checkCollector validates one collector.
 func (c Config) checkCollector(ps *Problems, i int) {
-	col, k := c.Collectors[i], c.checker(ps, fmt.Sprintf("collectors[%d]", i))
+	col := c.Collectors[i]
+	k := c.checker(ps, fmt.Sprintf("collectors[%d]", i))
 	if col.Cluster == "" {
 		k.missing("cluster", "set it to the cluster whose files this collector receives")
 	} else {

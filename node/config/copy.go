@@ -75,7 +75,8 @@ func (c *Config) completeCopies() {
 		u.CopyBuffer = cmp.Or(u.CopyBuffer, defaultCopyBuffer)
 		u.DefaultSpool = c.DefaultSpoolOf(u.Copy)
 		if u.Spool == "" {
-			u.Spool, u.HasDefaultSpool = u.DefaultSpool, true
+			u.Spool = u.DefaultSpool
+			u.HasDefaultSpool = true
 		}
 	}
 }

@@ -28,7 +28,8 @@ var cronEpoch = time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)
 func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			schedule, err = nil, errors.New("invalid schedule")
+			schedule = nil
+			err = errors.New("invalid schedule")
 		}
 	}()
 	spec, zone, err := cutCronZone(strings.TrimSpace(spec))

@@ -17,7 +17,8 @@ var weekdayField = regexp.MustCompile(`(?i)^([^a-z]|(sun|mon|tue|wed|thu|fri|sat
 // cutCronZone splits a schedule from its time zone, which is UTC if there is none.
 func cutCronZone(spec string) (rest string, zone *time.Location, err error) {
 	fields := strings.Fields(spec)
-	name, last := "UTC", len(fields)-1
+	name := "UTC"
+	last := len(fields) - 1
 	switch {
 	case strings.HasPrefix(spec, "TZ="), strings.HasPrefix(spec, "CRON_TZ="):
 		if last == 0 {
@@ -26,7 +27,8 @@ func cutCronZone(spec string) (rest string, zone *time.Location, err error) {
 		_, name, _ = strings.Cut(fields[0], "=")
 		spec = strings.Join(fields[1:], " ")
 	case last >= 5 && !weekdayField.MatchString(fields[last]), last == 1 && spec[0] == '@' && fields[0] != "@every":
-		name, spec = fields[last], strings.Join(fields[:last], " ")
+		name = fields[last]
+		spec = strings.Join(fields[:last], " ")
 	}
 	if rest := strings.Fields(spec); len(rest) > 6 && !weekdayField.MatchString(rest[len(rest)-1]) {
 		return "", nil, errors.New("the schedule has more than one time zone")
@@ -48,14 +50,16 @@ func (s zonedSchedule) Next(t time.Time) time.Time {
 	for period := t.In(s.Location); ; {
 		_, offset := period.Zone()
 		fixed.Location = time.FixedZone("", offset)
-		next, end := fixed.Next(t), endOfOffset(period)
+		next := fixed.Next(t)
+		end := endOfOffset(period)
 		if next.IsZero() || end.IsZero() || next.Before(end) {
 			return next
 		}
 		if _, following := end.Zone(); next.Before(end.Add(time.Duration(following-offset) * time.Second)) {
 			return end.In(t.Location())
 		}
-		period, t = end, end.Add(-time.Nanosecond).In(t.Location())
+		period = end
+		t = end.Add(-time.Nanosecond).In(t.Location())
 	}
 }
 

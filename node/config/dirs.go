@@ -81,7 +81,8 @@ func lexical(path string) Directory {
 // checkDirectories validates the configured directories. They must exist, and two roles must not
 // share a directory, even under different paths.
 func (c Config) checkDirectories(ps *Problems) {
-	dirs, known := c.Directories(), c.OpenedDirs()
+	dirs := c.Directories()
+	known := c.OpenedDirs()
 	for i, u := range dirs {
 		from := len(*ps)
 		isSpool := c.checkState(ps, u, known[u.Path] || c.source.draft.creates(u.Path))

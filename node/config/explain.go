@@ -58,7 +58,8 @@ func explain(t fsm.Table, u Uploader, f routing.FileFacts, isRenamedIn bool) Rou
 		return r
 	}
 	d := u.Nexthop.Route(f)
-	r.Rule, r.Reason = d.Rule, d.Reason
+	r.Rule = d.Rule
+	r.Reason = d.Reason
 	if d.Urgent {
 		r.Priority = priorityHigh
 	}

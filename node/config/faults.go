@@ -31,7 +31,8 @@ func LoadForStart(path string, env func(string) string, flags Overrides) (Config
 		if started {
 			return !slices.ContainsFunc(faulty, func(dir string) bool { return !known[dir] && !slices.Contains(first, dir) })
 		}
-		first, started = c.spoolPaths(), true
+		first = c.spoolPaths()
+		started = true
 		return len(known) > 0 || slices.ContainsFunc(first, func(dir string) bool { return !slices.Contains(faulty, dir) })
 	})
 }
@@ -84,7 +85,8 @@ func (ps Problems) markFaults(from int, stops ...string) {
 
 // asWritten returns the directory as the configuration alone describes it, without symbolic links or mounts.
 func (u Directory) asWritten() Directory {
-	u.Resolved, u.ancestors = u.Path, lexical(u.Path).ancestors
+	u.Resolved = u.Path
+	u.ancestors = lexical(u.Path).ancestors
 	return u
 }
 

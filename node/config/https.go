@@ -117,7 +117,8 @@ func (c Config) certificateWarnings(ps *Problems) {
 	leaf := cert.Leaf
 	now := time.Now()
 	at := c.At("https.cert")
-	names, expiry := strings.Join(CertificateNames(leaf), ", "), leaf.NotAfter.Format(time.DateOnly)
+	names := strings.Join(CertificateNames(leaf), ", ")
+	expiry := leaf.NotAfter.Format(time.DateOnly)
 	switch soon := min(expiryWarningPeriod, leaf.NotAfter.Sub(leaf.NotBefore)/6); {
 	case now.After(leaf.NotAfter):
 		ps.Add(at, renew, "the certificate for %s expired on %s, so browsers and curl reject it", names, expiry)

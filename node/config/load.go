@@ -82,9 +82,11 @@ func (s setting) isPath(c *Config) bool {
 // override applies the environment and the flags.
 func (c *Config) override(env func(string) string, flags Overrides) (ps Problems) {
 	for _, s := range c.settings(flags) {
-		at, text := Position{file: s.variable()}, env(s.variable())
+		at := Position{file: s.variable()}
+		text := env(s.variable())
 		if s.given != nil {
-			at, text = Position{file: s.flag}, *s.given
+			at = Position{file: s.flag}
+			text = *s.given
 		}
 		if text == "" {
 			continue
@@ -229,7 +231,8 @@ func (o Overrides) HasNodeSettings(env func(string) string) bool {
 func (c *Config) readFile(r *reader) {
 	data, err := os.ReadFile(c.File)
 	if c.source.draft != nil {
-		data, err = []byte(c.source.draft.Text), nil
+		data = []byte(c.source.draft.Text)
+		err = nil
 	}
 	if err != nil {
 		remedy := "pass the path of a readable file to --config"

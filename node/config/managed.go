@@ -105,7 +105,8 @@ func (c Config) WithRights(token keyring.Token) Config {
 	c.Uploaders = slices.DeleteFunc(slices.Clone(c.Uploaders), func(u Uploader) bool { return u.Managed })
 	c.Collectors = slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool { return col.Managed })
 	if c.source.listed != nil {
-		c.Collectors, c.source.listed = slices.Clone(c.source.listed), nil
+		c.Collectors = slices.Clone(c.source.listed)
+		c.source.listed = nil
 	}
 	c.Unmet = nil
 	c.Overridden = nil
@@ -225,9 +226,11 @@ func containsAll(list, wanted []string) bool {
 // reserve returns the directory of a cluster and adds it to taken. If there is no usable directory, it
 // records the right as unmet.
 func (c *derivation) reserve(role string, cluster fsm.ClusterName) (path string, ok bool) {
-	scope, parent := keyring.ScopeSend+string(cluster), OutDir
+	scope := keyring.ScopeSend + string(cluster)
+	parent := OutDir
 	if role == roleInbox {
-		scope, parent = keyring.ScopeCollect+string(cluster), InDir
+		scope = keyring.ScopeCollect + string(cluster)
+		parent = InDir
 	}
 	if c.Managed.BaseDir == "" {
 		c.Unmet = append(c.Unmet, Unmet{Scope: scope})
@@ -314,7 +317,8 @@ func (c Config) WithoutManaged(fails func(path string) (reason string, remedy me
 	collectors := slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool {
 		return col.Managed && failed(keyring.ScopeCollect+string(col.Cluster), col.Spool)
 	})
-	c.Uploaders, c.Collectors = uploaders, collectors
+	c.Uploaders = uploaders
+	c.Collectors = collectors
 	return c
 }
 

@@ -139,7 +139,8 @@ const (
 
 // checkNetwork validates the network section and the addresses that the node announces.
 func (c Config) checkNetwork(ps *Problems) {
-	n, k := c.Network, c.checker(ps, "network")
+	n := c.Network
+	k := c.checker(ps, "network")
 	if n.Heartbeat < time.Second {
 		k.problem("heartbeat", "use at least 1s", "heartbeat %s is too short", n.Heartbeat)
 	}

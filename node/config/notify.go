@@ -79,7 +79,8 @@ func (f fileReader) notify(n ast.Node, path string) {
 	for i := first; i < len(f.problems); i++ {
 		p := &f.problems[i]
 		if hidden := quotedURL.ReplaceAllString(p.Message, "(hidden)"); hidden != p.Message {
-			p.Message, p.Remedy = hidden, "write each webhook as in notify: [ { url: 'https://chat.example.com/hooks/KEY' } ]"
+			p.Message = hidden
+			p.Remedy = "write each webhook as in notify: [ { url: 'https://chat.example.com/hooks/KEY' } ]"
 		}
 	}
 }
@@ -117,7 +118,8 @@ func (c *Config) loadWebhooks() (ps Problems) {
 	}
 	seen := map[Secret]string{}
 	for i := range c.Notify {
-		w, name := &c.Notify[i], WebhookName(i)
+		w := &c.Notify[i]
+		name := WebhookName(i)
 		k := c.checker(&ps, name)
 		if w.SilentAfter < 0 {
 			k.problem("silent_after", "use 0 or a duration such as 12h", "silent_after is negative")

@@ -85,12 +85,15 @@ func SplitOptions(text string) (words []string, _ error) {
 			if !isClosed {
 				return nil, fmt.Errorf("the value of %s lacks its closing quote", quote(name))
 			}
-			word, rest = name+"="+quoted, after
+			word = name + "=" + quoted
+			rest = after
 		} else if isPatternSetting(optionName(name)) {
 			end := patternEnd(text)
-			word, rest = text[:end], text[end+1:]
+			word = text[:end]
+			rest = text[end+1:]
 		}
-		words, text = append(words, word), rest
+		words = append(words, word)
+		text = rest
 	}
 	return words, nil
 }

@@ -178,7 +178,8 @@ func closestMatch(s string, candidates []string) string {
 	best, least := "", 3
 	for _, c := range candidates {
 		if d := difference(s, fold(c)); d < least && 2*d <= len(c) {
-			best, least = c, d
+			best = c
+			least = d
 		}
 	}
 	return best
@@ -187,10 +188,12 @@ func closestMatch(s string, candidates []string) string {
 // difference returns the length of the longer word after removing the common prefix and suffix.
 func difference(a, b string) int {
 	for a != "" && b != "" && a[0] == b[0] {
-		a, b = a[1:], b[1:]
+		a = a[1:]
+		b = b[1:]
 	}
 	for a != "" && b != "" && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
+		a = a[:len(a)-1]
+		b = b[:len(b)-1]
 	}
 	return max(len(a), len(b))
 }

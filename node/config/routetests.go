@@ -81,7 +81,8 @@ func RunTests(c Config) Problems {
 			continue // Load has reported the unknown outbox
 		}
 		r := Explain(c, routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name})[0]
-		got, want := r.clusters(), sortedNames(test.Want)
+		got := r.clusters()
+		want := sortedNames(test.Want)
 		renamedIn := explain(c.Table, c.Uploaders[u], routing.FileFacts{Name: test.Name, Size: test.Size, Outbox: c.Uploaders[u].Name}, true)
 		if slices.Equal(got, want) || slices.Equal(renamedIn.clusters(), want) {
 			// A file whose name suggests an unfinished upload waits if it was written in place, and

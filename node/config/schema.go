@@ -48,7 +48,8 @@ func SendSchema() Schema {
 func CopySchema() Schema { return OutboxSchema().without("a copied directory", "ordered", "keep") }
 
 func (s Schema) without(noun string, names ...string) Schema {
-	s.Noun, s.reserved = noun, slices.Concat(s.reserved, names)
+	s.Noun = noun
+	s.reserved = slices.Concat(s.reserved, names)
 	return s
 }
 
@@ -158,7 +159,8 @@ func (s Schema) decode(o Options) (c Config, _ error) {
 	}
 	r := newReader("")
 	s.read(fileReader{reader: r, c: &c}, r.document([]byte("- { "+strings.Join(settings, ", ")+" }")), s.List)
-	c.source.positions, c.Warnings = r.positions, r.warnings
+	c.source.positions = r.positions
+	c.Warnings = r.warnings
 	return c, r.problems.first()
 }
 

@@ -89,7 +89,8 @@ func (r *reader) prefixes(to *[]netip.Prefix) decodeFunc {
 		for _, text := range texts {
 			prefix, err := netip.ParsePrefix(text)
 			if ip, addrErr := netip.ParseAddr(text); addrErr == nil {
-				prefix, err = netip.PrefixFrom(ip, ip.BitLen()), nil
+				prefix = netip.PrefixFrom(ip, ip.BitLen())
+				err = nil
 			}
 			if err != nil {
 				r.problems.add(r.at(n), "use IP addresses or CIDR ranges, such as [127.0.0.1, 10.0.5.0/24]", "%s: %s is not an IP address or CIDR range", settingName(path), quote(text))

@@ -146,7 +146,8 @@ func (c *derivation) applySendOption(i int, name string, value reflect.Value) bo
 		return false
 	}
 	u.HasCentralWindow = u.HasCentralWindow || name == "send_window"
-	c.Uploaders[i], c.source.central[u.Spool] = u, append(c.source.central[u.Spool], name)
+	c.Uploaders[i] = u
+	c.source.central[u.Spool] = append(c.source.central[u.Spool], name)
 	return true
 }
 

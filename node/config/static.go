@@ -61,7 +61,9 @@ func loadStatic(path string) (fsm.Table, Problems) {
 // clusters reads each cluster in either form.
 func (s staticReader) clusters(n ast.Node, path string) {
 	s.eachCluster(n, path, func(c fsm.Cluster, n ast.Node, path string) {
-		path, listed := path+".cluster", false // the suffix makes messages say "cluster"
+		// the suffix makes messages say "cluster"
+		path += ".cluster"
+		listed := false
 		collectors := func(n ast.Node, path string) {
 			listed = true
 			s.list(n, path, func(n ast.Node, path string) {
@@ -88,7 +90,8 @@ func (s staticReader) clusters(n ast.Node, path string) {
 
 // collector reads one collector, and rejects a duplicate id or address.
 func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string) (fsm.Collector, bool) {
-	before, at := len(s.problems), s.at(n)
+	before := len(s.problems)
+	at := s.at(n)
 	c := fsm.Collector{Cluster: cluster, State: fsm.StateActive}
 	s.mapping(n, path,
 		field{"id", s.text((*string)(&c.ID))},
@@ -108,7 +111,8 @@ func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string
 	if line, ok := s.addrs[c.HostPort()]; ok {
 		s.problems.add(at, "give each collector its own port", "%s is already used by the collector on line %d", c.HostPort(), line)
 	}
-	s.ids[c.ID], s.addrs[c.HostPort()] = at.line, at.line
+	s.ids[c.ID] = at.line
+	s.addrs[c.HostPort()] = at.line
 	return c, len(s.problems) == before
 }
 

@@ -83,7 +83,8 @@ func (c *Config) loadToken() (ps Problems) {
 		ps.add(c.At(key), remedyToken, "%s: %s does not contain a valid token", key, path)
 		return ps
 	}
-	c.Security.Token, c.Security.TokenInFile = Secret(c.tokenInEffect(token)), Secret(token)
+	c.Security.Token = Secret(c.tokenInEffect(token))
+	c.Security.TokenInFile = Secret(token)
 	return nil
 }
 

@@ -216,7 +216,8 @@ func (f fileReader) uploaders(n ast.Node, path string) {
 
 // checkUploader validates one uploader.
 func (c Config) checkUploader(ps *Problems, i int) {
-	u, k := c.Uploaders[i], c.checker(ps, fmt.Sprintf("uploaders[%d]", i))
+	u := c.Uploaders[i]
+	k := c.checker(ps, fmt.Sprintf("uploaders[%d]", i))
 	if u.Spool == "" {
 		k.missing("spool", "set it to the outbox directory")
 	}

@@ -84,7 +84,8 @@ func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T,
 		text, ok := "", false
 		switch n.(type) {
 		case *ast.IntegerNode:
-			text, ok = n.GetToken().Value, true
+			text = n.GetToken().Value
+			ok = true
 		case *ast.StringNode:
 			text, ok = r.str(n, path)
 		default:

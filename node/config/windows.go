@@ -79,7 +79,8 @@ func (c Config) withDefaultArchive(u Uploader, path string) Uploader {
 	if !c.isOnWindows() || u.Copy != "" || u.Archive != "" || deletes {
 		return u
 	}
-	u.Archive, u.HasDefaultArchive = filepath.Join(c.DataDir, "archives", c.dirID(u.Spool)), true
+	u.Archive = filepath.Join(c.DataDir, "archives", c.dirID(u.Spool))
+	u.HasDefaultArchive = true
 	if !hasKeep {
 		u.Keep = defaultKeep
 	}

@@ -175,7 +175,8 @@ func (r *reader) syntaxError(err error) {
 	if errors.As(err, &syntax) {
 		message = firstLine(syntax.Message)
 		if t := syntax.Token; t != nil && t.Position != nil {
-			at.line, at.col = t.Position.Line, t.Position.Column
+			at.line = t.Position.Line
+			at.col = t.Position.Column
 		}
 	}
 	r.problems.add(at, syntaxRemedy(message)+"; the rest of the file was not checked", "invalid YAML: %s", message)
@@ -206,7 +207,8 @@ func (r *reader) at(n ast.Node) Position {
 		return at
 	}
 	if t := n.GetToken(); t != nil && t.Position != nil {
-		at.line, at.col = t.Position.Line, t.Position.Column
+		at.line = t.Position.Line
+		at.col = t.Position.Column
 	}
 	return at
 }

@@ -145,10 +145,12 @@ type Failure struct {
 
 // Worst returns the first of the most severe issues. If there are none, or only advice, the result has status ok.
 func Worst(issues []Issue) Issue {
-	worst, severity := Issue{Condition: spool.Condition{Status: spool.StatusOK}}, spool.SeverityAdvice
+	worst := Issue{Condition: spool.Condition{Status: spool.StatusOK}}
+	severity := spool.SeverityAdvice
 	for _, i := range issues {
 		if !i.OK() && i.Severity().Compare(severity) > 0 {
-			worst, severity = i, i.Severity()
+			worst = i
+			severity = i.Severity()
 		}
 	}
 	return worst

@@ -154,7 +154,8 @@ func lastOf(text []byte, limit int) (events []Event) {
 func (f *Found) add(older []Event, limit int) {
 	f.Events = append(older, f.Events...)
 	if n := len(f.Events) - limit; n > 0 {
-		f.Events, f.More = f.Events[n:], true
+		f.Events = f.Events[n:]
+		f.More = true
 	}
 }
 

@@ -136,7 +136,9 @@ func DroppedEvents(gaps []Gap) (n int64) {
 // String describes the gap, as a phrase that follows the node's name.
 func (g Gap) String() string {
 	const form = "2006-01-02 15:04:05"
-	from, until := g.From.UTC().Format(form), g.Until.Add(time.Second-1).UTC().Format(form) // rounded outwards
+	// rounded outwards
+	from := g.From.UTC().Format(form)
+	until := g.Until.Add(time.Second - 1).UTC().Format(form)
 	period := "from " + from + " to " + until + " UTC"
 	switch {
 	case g.From.IsZero() && g.Until.IsZero():

@@ -63,7 +63,8 @@ func (l *Log) Deliveries(ctx context.Context, sel Selection, after string, limit
 	if len(all) == 0 {
 		return page, nil
 	}
-	page.CompleteSince, page.FromStart = beginning(all), all[0].number == 1 && l.isFirst.Load()
+	page.CompleteSince = beginning(all)
+	page.FromStart = all[0].number == 1 && l.isFirst.Load()
 	if after == "" {
 		s.at = cursor{all[0].number, 0, all[len(all)-1].number}
 		for _, g := range brokenSegments(all) {
@@ -78,7 +79,8 @@ func (l *Log) Deliveries(ctx context.Context, sel Selection, after string, limit
 			continue
 		}
 		if p.number > s.at.segment {
-			s.at.segment, s.at.offset = p.number, 0
+			s.at.segment = p.number
+			s.at.offset = 0
 		}
 		if s.at.offset == 0 {
 			s.previous = append(s.previous[:0], formatTime(lastTime(all[:i]))...)

@@ -72,7 +72,8 @@ func openSegments(dir string, limit int64, freeBytes func() int64) (*segments, e
 	if len(s.sorted) > 0 {
 		s.newest = s.sorted[len(s.sorted)-1]
 		end := s.span(s.newest)
-		s.sealed, s.latest = end.err != nil || end.torn || !end.hasHeader, end.last
+		s.sealed = end.err != nil || end.torn || !end.hasHeader
+		s.latest = end.last
 		s.measureUsage()
 	}
 	return s, nil

@@ -107,7 +107,8 @@ func (p *span) readEnds(path string) error {
 	}
 	defer func() { _ = f.Close() }()
 	for _, length := range []int64{min(block, p.size), p.size} {
-		head, tail := make([]byte, length), make([]byte, length)
+		head := make([]byte, length)
+		tail := make([]byte, length)
 		_, headErr := f.ReadAt(head, 0)
 		_, tailErr := f.ReadAt(tail, p.size-length)
 		if err := errors.Join(headErr, tailErr); err != nil && !errors.Is(err, io.EOF) {

@@ -65,7 +65,8 @@ func (k ClientKey) ID() string { return clientID(k.Public()) }
 func clientID(public []byte) string {
 	sum := sha256.Sum256(append([]byte("bucket-relay/1 client"), public...))
 	b := sum[:16]
-	b[6], b[8] = b[6]&0x0f|0x80, b[8]&0x3f|0x80
+	b[6] = b[6]&0x0f | 0x80
+	b[8] = b[8]&0x3f | 0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 

@@ -32,7 +32,8 @@ func MayHaveSecret(text string) bool { return secretText.MatchString(text) }
 // ParseFile parses a key file. It returns ErrNoKey or ErrMistyped, with the line number but never the line's contents.
 func ParseFile(text string) (File, error) {
 	var f File
-	number, newline := 0, newlineOf(text)
+	number := 0
+	newline := newlineOf(text)
 	for line := range strings.Lines(text) {
 		number++
 		if !strings.HasSuffix(line, "\n") {
@@ -117,7 +118,8 @@ func splitKeys(line string) (parts []string) {
 	from := 0
 	for _, at := range keyStart.FindAllStringIndex(line, -1) {
 		if at[0] > 0 {
-			parts, from = append(parts, strings.TrimSpace(line[from:at[0]])), at[0]
+			parts = append(parts, strings.TrimSpace(line[from:at[0]]))
+			from = at[0]
 		}
 	}
 	return append(parts, line[from:])

@@ -110,7 +110,8 @@ type publicListener struct {
 func (l publicListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if secured, ok := conn.(*tls.Conn); ok && !secured.NetConn().(*peekedConn).isFromNode {
-		name, from := secured.ConnectionState().ServerName, hostOf(conn.RemoteAddr().String())
+		name := secured.ConnectionState().ServerName
+		from := hostOf(conn.RemoteAddr().String())
 		name = name[:min(len(name), maxReason)]
 		if !l.guard.coversName(name) && l.guard.shouldLog(from+" "+name, time.Now()) {
 			l.guard.log.Info("a client requested a host name that is not in this node's certificate", "remote", from, "name", name, "remedy", "add the name to http_names")
@@ -253,7 +254,8 @@ func (g *Guard) track(conn net.Conn) (net.Conn, error) {
 	k := &trackedConn{Conn: conn, guard: g}
 	if secured, ok := conn.(*tlsConn); ok {
 		if certs := secured.ConnectionState().PeerCertificates; len(certs) > 0 && peerOf(certs[0]).Client != "" {
-			k.client, k.ownToken = certs[0], secured.ownToken
+			k.client = certs[0]
+			k.ownToken = secured.ownToken
 		}
 	}
 	g.mu.Lock()

@@ -34,7 +34,8 @@ func routableName(address string) string {
 // that does not lead to a node's certificate, it sends name instead, as members up to version 0.6.0 require. It then
 // starts with name at that address, until a handshake fails. An enclosed tunnel gets no handshake; see adoptOuter.
 func (i *Identity) dialTLS(ctx context.Context, address, name string, dial Dialer) (net.Conn, error) {
-	serverNames, host := []string{name}, routableName(address)
+	serverNames := []string{name}
+	host := routableName(address)
 	if _, preferred := i.byCertName.Load(address); preferred {
 		serverNames = []string{name, host}
 	} else if host != "" {

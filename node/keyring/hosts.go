@@ -75,7 +75,8 @@ func (s *state) certificate(hosts Hosts, name string, now time.Time) *tls.Certif
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now.After(p.until.Add(-publicRenew)) {
-		p.certs, p.until = make(map[string]*tls.Certificate), now.Add(publicLifetime)
+		p.certs = make(map[string]*tls.Certificate)
+		p.until = now.Add(publicLifetime)
 	}
 	cert := p.certs[name]
 	if cert == nil {

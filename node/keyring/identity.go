@@ -102,7 +102,8 @@ func (i *Identity) PeerOf(conn *tls.ConnectionState) Peer {
 		return Peer{}
 	}
 	s := i.state.Load()
-	by, peer := verifiedBy(conn.VerifiedChains), peerOf(conn.PeerCertificates[0])
+	by := verifiedBy(conn.VerifiedChains)
+	peer := peerOf(conn.PeerCertificates[0])
 	trusted := s.keys
 	if peer.Member && s.ring == nil {
 		trusted = s.keys[:1]

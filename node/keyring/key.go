@@ -60,7 +60,8 @@ func ParseKey(text string) (Key, error) {
 	if err != nil || len(raw) != len(Key{}.secret)+timeBytes+sumBytes {
 		return Key{}, ErrMistyped
 	}
-	body, sum := raw[:len(raw)-sumBytes], raw[len(raw)-sumBytes:]
+	body := raw[:len(raw)-sumBytes]
+	sum := raw[len(raw)-sumBytes:]
 	if subtle.ConstantTimeCompare(sumOf(body), sum) != 1 {
 		return Key{}, ErrMistyped
 	}

@@ -106,7 +106,8 @@ func (l *Listener) addPending(conn net.Conn) error {
 	if l.closed {
 		return net.ErrClosed
 	}
-	host, same := hostOf(conn.RemoteAddr().String()), 0
+	host := hostOf(conn.RemoteAddr().String())
+	same := 0
 	for _, other := range l.pending {
 		if other == host {
 			same++

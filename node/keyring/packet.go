@@ -51,7 +51,8 @@ func (r *Ring) Open(packet []byte) ([]byte, error) {
 	if m == nil {
 		return nil, ErrPacket
 	}
-	nonce, sealed := packet[packetHead:packetHead+chacha20poly1305.NonceSizeX], packet[packetHead+chacha20poly1305.NonceSizeX:]
+	nonce := packet[packetHead : packetHead+chacha20poly1305.NonceSizeX]
+	sealed := packet[packetHead+chacha20poly1305.NonceSizeX:]
 	plain, err := m.packets.Open(sealed[:0], nonce, sealed, packet[:packetHead])
 	if err != nil {
 		return nil, ErrPacket

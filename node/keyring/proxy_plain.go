@@ -38,7 +38,8 @@ func (c *plainConn) Read(p []byte) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	c.first, c.hasPeeked = first, true
+	c.first = first
+	c.hasPeeked = true
 	if isProxyHeader {
 		rejectProxyHeader(&c.peekedConn, plainProxyRejection)
 		return 0, ErrProxyHeader

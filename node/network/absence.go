@@ -196,7 +196,8 @@ func (c census) adviseReplaced(a absence) advice {
 }
 
 func (c census) adviseOlder(a absence) advice {
-	member, rejoin := a.subject(), message.Run("rejoin")
+	member := a.subject()
+	rejoin := message.Run("rejoin")
 	adv := advice{summary: "of an older generation of the network"}
 	switch a.older {
 	case olderUnseen:
@@ -204,7 +205,8 @@ func (c census) adviseOlder(a absence) advice {
 			"its inbox paths and an empty data_dir; if it gets no successor, run %s", member, rejoin.Mention(),
 			message.Run("backup restore").With("--rejoin").Mention(), a.removeCommand())
 	case olderWaiting:
-		adv.stuck, adv.remedy = message.Of("it runs, and waits for an operator"), message.Format("run %s on %s", rejoin.Mention(), member)
+		adv.stuck = message.Of("it runs, and waits for an operator")
+		adv.remedy = message.Format("run %s on %s", rejoin.Mention(), member)
 	case olderUnaware:
 		adv.stuck = message.Of("its version does not notice that, so it still serves sites with its outdated table")
 		adv.remedy = message.Format("stop %s now; upgrade it, start it, and run %s there", member, rejoin.Mention())

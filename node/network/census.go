@@ -89,7 +89,8 @@ func (w *absenceWatch) loop(ctx context.Context) {
 // census finds the absent members, and the state of each.
 func (w *absenceWatch) census() census {
 	c := census{now: time.Now(), self: w.id.Get().NodeID, dataDir: w.dataDir, deadAfter: w.policy.DeadAfter}
-	gossip, running := map[string]membership.Member{}, map[string]membership.Member{}
+	gossip := map[string]membership.Member{}
+	running := map[string]membership.Member{}
 	for _, g := range w.pool.Members() {
 		gossip[g.NodeID] = g
 		if c.isPresent(g) {
@@ -138,7 +139,8 @@ func (w *absenceWatch) census() census {
 			a.state = stateOlder
 		}
 		if successor, found := running[strings.ToLower(a.name)]; found {
-			a.state, a.replacedAt = stateReplaced, successor.Since
+			a.state = stateReplaced
+			a.replacedAt = successor.Since
 		}
 		c.absent = append(c.absent, a)
 	}
@@ -290,7 +292,8 @@ func (c *census) addOlder(found []generation.Older, running map[string]membershi
 			c.absent = append(c.absent, absence{id: o.NodeID, name: o.Name})
 		}
 		a := &c.absent[i]
-		a.state, a.older = stateOlder, olderWaiting
+		a.state = stateOlder
+		a.older = olderWaiting
 		a.isRunning = true
 		switch {
 		case o.IsUnaware:

@@ -50,7 +50,8 @@ func newClient(s deps) *client {
 	c := &client{deps: s, missing: map[fsm.CollectorID]time.Time{}}
 	c.follower = newFollower(s, s.selectedServers, c.checkNetwork)
 	c.servers = site.NewServers(s.selectedServers, s.clients.get, &c.follower.outage)
-	c.follower.onForeign, c.follower.onNative = c.pollLegacy, func(addr string) { c.servers.SetLegacy(addr, false) }
+	c.follower.onForeign = c.pollLegacy
+	c.follower.onNative = func(addr string) { c.servers.SetLegacy(addr, false) }
 	c.follower.onTable = func(table *httpapi.Clusters) {
 		c.names.Record(table.NodeNames())
 		if c.roster != nil {
@@ -163,10 +164,12 @@ const missingBeats = 3
 // collectors until they register again. Their pending deliveries must survive that time. A
 // collector whose address now belongs to another collector is not kept.
 func (c *client) keepMissing(next, now fsm.Table) {
-	known, places := map[fsm.CollectorID]bool{}, map[string]bool{}
+	known := map[fsm.CollectorID]bool{}
+	places := map[string]bool{}
 	for _, cl := range next.Clusters {
 		for _, m := range cl.Collectors {
-			known[m.ID], places[m.HostPort()] = true, true
+			known[m.ID] = true
+			places[m.HostPort()] = true
 			delete(c.missing, m.ID)
 		}
 	}

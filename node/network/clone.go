@@ -19,7 +19,8 @@ const originalTimeout = 2 * time.Second
 func (n *Network) checkNotClone(ctx context.Context, http string) error {
 	ctx, cancel := context.WithTimeout(ctx, originalTimeout)
 	defer cancel()
-	host, own := n.formerHost(ctx), n.id.Get()
+	host := n.formerHost(ctx)
+	own := n.id.Get()
 	if host == "" || own.IsOutdated() {
 		return nil
 	}

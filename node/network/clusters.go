@@ -90,7 +90,8 @@ func (m *clusterCreator) loop(ctx context.Context) {
 // compareCluster lists the settings in which the network's cluster differs from the configured
 // one, and the command that applies the configured values.
 func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, remedy string) {
-	spec, command := specOf(want), message.RunOnMember("cluster set", message.Cluster(want.Name))
+	spec := specOf(want)
+	command := message.RunOnMember("cluster set", message.Cluster(want.Name))
 	var found []string
 	add := func(setting, current, configured string) {
 		found = append(found, fmt.Sprintf("%s is %s, configured %s", setting, cmp.Or(current, "unset"), cmp.Or(configured, "unset")))
@@ -108,7 +109,8 @@ func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, 
 		}
 	}
 	if actual.FailoverAfter != spec.FailoverAfter {
-		current, configured := actual.FailoverAfter, fsm.FormatFailover(want.FailoverAfter)
+		current := actual.FailoverAfter
+		configured := fsm.FormatFailover(want.FailoverAfter)
 		if current == fsm.FailoverNever.String() {
 			current = fsm.NeverText
 		}

@@ -180,7 +180,8 @@ func (cs *Collectors) registry() *clusterCreator {
 		log:      cs.log.With("component", "network"),
 	}
 	if _, c := cs.network.parts(); c != nil {
-		m.registry, m.isClient = c, true
+		m.registry = c
+		m.isClient = true
 	}
 	return m
 }

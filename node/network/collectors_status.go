@@ -52,7 +52,8 @@ func (cs *Collectors) conflictFault(r *registrar) spool.Condition {
 	if since.IsZero() {
 		return spool.Condition{}
 	}
-	id, hasLasted := r.stored().ID, time.Since(since) >= conflictGrace
+	id := r.stored().ID
+	hasLasted := time.Since(since) >= conflictGrace
 	holder, listed := cs.tables.newest().Collector(id)
 	if !listed || holder.Node == r.nodeID {
 		if !hasLasted {

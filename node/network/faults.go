@@ -44,7 +44,8 @@ type networkWait struct {
 
 // reason returns why this member is not ready, or "" if it is ready.
 func (m *Member) reason(peer consensus.Status) string {
-	refusals, alone := m.pool.Refusals(), m.pool.Reason()
+	refusals := m.pool.Refusals()
+	alone := m.pool.Reason()
 	for _, r := range refusals {
 		if r.Fatal {
 			return r.Reason

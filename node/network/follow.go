@@ -138,7 +138,8 @@ func (f *follower) recordSuccess() {
 		f.resumed.fire()
 	}
 	f.backoff.Reset()
-	f.failed, f.rejection = 0, nil
+	f.failed = 0
+	f.rejection = nil
 }
 
 // recordFailure reports a failed poll and returns the delay before the next one. servers is the number
@@ -196,7 +197,8 @@ func (f *follower) poll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	wait, first := f.wait, f.isFirstPoll()
+	wait := f.wait
+	first := f.isFirstPoll()
 	if first {
 		wait = 0
 	}

@@ -181,7 +181,10 @@ func (s *suspendable) Suspend() {
 // Resume implements generation.Member.
 func (s *suspendable) Resume() {
 	var wasSuspended bool
-	s.change(func() { wasSuspended, s.isSuspended = s.isSuspended, false })
+	s.change(func() {
+		wasSuspended = s.isSuspended
+		s.isSuspended = false
+	})
 	if !wasSuspended {
 		return
 	}

@@ -84,7 +84,8 @@ func (c *contenders) lead(term uint64, now time.Time) (young bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term > c.term {
-		c.term, c.termStart = term, now
+		c.term = term
+		c.termStart = now
 	}
 	return now.Sub(c.termStart) <= contenderLifetime
 }

@@ -234,10 +234,12 @@ func (m *Member) health(raft consensus.Health) httpapi.Health {
 		}
 		out.Healthy = out.Healthy && h.Alive
 		if isAbsent { // a member of an older generation may respond, although gossip lacks it
-			h.Alive, h.Reason = h.Alive || a.isRunning, cmp.Or(h.Reason, c.describe(a))
+			h.Alive = h.Alive || a.isRunning
+			h.Reason = cmp.Or(h.Reason, c.describe(a))
 		}
 		if s, ok := of[one.NodeID]; ok {
-			h.Lag, h.Voter = &s.Lag, s.Voter
+			h.Lag = &s.Lag
+			h.Voter = s.Voter
 			if s.LastContact >= 0 {
 				contact := float64(s.LastContact) / float64(time.Millisecond)
 				h.LastContactMS = &contact

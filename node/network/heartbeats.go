@@ -72,7 +72,8 @@ func (w *heartbeatWatch) check(now time.Time, term uint64, beats map[fsm.Collect
 		w.term = 0
 		return 0
 	}
-	heard, absent := make(map[fsm.CollectorID]observedBeat, len(beats)), map[fsm.CollectorID]time.Time{}
+	heard := make(map[fsm.CollectorID]observedBeat, len(beats))
+	absent := map[fsm.CollectorID]time.Time{}
 	var next time.Duration
 	for id, beat := range beats {
 		h, known := w.lastBeats[id]
@@ -127,7 +128,8 @@ type heartbeatMonitor struct {
 func (h *heartbeatMonitor) absentLoop(ctx context.Context) {
 	var w heartbeatWatch
 	for {
-		peer, table := h.peer.Changed(), h.peer.FSM().Changed()
+		peer := h.peer.Changed()
+		table := h.peer.FSM().Changed()
 		var again <-chan time.Time
 		if st := h.peer.Status(); st.Role != consensus.RoleFollower {
 			term := st.Term

@@ -33,12 +33,14 @@ func findLeftoverKeys(members []membership.Member) (found []leftoverKeys) {
 		if len(holder.Keys) <= membership.KeyBytes {
 			continue
 		}
-		own, l := keyNames(holder.Keys), leftoverKeys{id: holder.NodeID, name: holder.Name}
+		own := keyNames(holder.Keys)
+		l := leftoverKeys{id: holder.NodeID, name: holder.Name}
 		for _, other := range members {
 			theirs := keyNames(other.Keys)
 			removed := slices.DeleteFunc(slices.Clone(own[1:]), func(key string) bool { return slices.Contains(theirs, key) })
 			if slices.Contains(theirs, own[0]) && len(removed) > 0 {
-				l.keys, l.removedBy = append(l.keys, removed...), append(l.removedBy, other.Name)
+				l.keys = append(l.keys, removed...)
+				l.removedBy = append(l.removedBy, other.Name)
 			}
 		}
 		l.keys = slices.Compact(slices.Sorted(slices.Values(l.keys)))

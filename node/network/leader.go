@@ -291,15 +291,19 @@ func (m *Member) noLeader(ctx context.Context, last error, inDoubt bool) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	peer, outcome := m.peer.Status(), outcomeNone
+	peer := m.peer.Status()
+	outcome := outcomeNone
 	if inDoubt || httpapi.Forwarded(ctx) { // the forwarding node may have reached another leader
 		outcome = outcomeInDoubt
 	}
 	reason := m.reason(peer)
 	if remedy := m.keyFault().RemedyText(); remedy != nil {
-		reason, outcome = m.otherKeyReason(), outcome+"; "+m.cfg.Place().Text(remedy)
+		reason = m.otherKeyReason()
+		outcome = outcome + "; " + m.cfg.Place().Text(remedy)
 	} else if remedy := m.absences.census().quorumRemedy(); remedy != nil {
-		reason, outcome = peer.Reason, outcome+"; "+m.cfg.Place().Text(remedy) // without the failed attempts to join the missing nodes
+		// without the failed attempts to join the missing nodes
+		reason = peer.Reason
+		outcome = outcome + "; " + m.cfg.Place().Text(remedy)
 	}
 	if reason != "" {
 		return noLeaderError(reason + "; " + outcome)

@@ -107,7 +107,8 @@ func (o *portOffers) reserved(address string) []int {
 func (l *legacyRegistry) offerPort(ctx context.Context, put fsm.CollectorPut, host hostProbe) (_ httpapi.Registered, err error) {
 	release := func() {}
 	if len(host.stopped) > 0 { // not reserved: a heartbeat must not keep a restarting collector from its queue
-		put.ID, put.Port = host.stopped[0].ID, host.stopped[0].Port
+		put.ID = host.stopped[0].ID
+		put.Port = host.stopped[0].Port
 	} else {
 		put.Port, err = l.reserveFreePort(ctx, put)
 		if err != nil {
@@ -172,7 +173,8 @@ func (l *legacyRegistry) recordHostBeat(ctx context.Context, put fsm.CollectorPu
 		// it the shortest interval, so that it soon becomes absent.
 		if beats[c.ID].Every >= oneBeat && generatedID.MatchString(string(c.ID)) {
 			stopped := put
-			stopped.ID, stopped.Port = c.ID, c.Port
+			stopped.ID = c.ID
+			stopped.Port = c.Port
 			stopped.EveryMS = l.heartbeat.Milliseconds()
 			if err := l.refresh(ctx, stopped); err != nil {
 				return err
@@ -180,7 +182,8 @@ func (l *legacyRegistry) recordHostBeat(ctx context.Context, put fsm.CollectorPu
 		}
 	}
 	if len(host.listening) == 1 {
-		put.ID, put.Port = host.listening[0].ID, host.listening[0].Port
+		put.ID = host.listening[0].ID
+		put.Port = host.listening[0].Port
 		return l.refresh(ctx, l.measured(put))
 	}
 	if len(host.listening) == 0 {

@@ -104,7 +104,8 @@ func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, si
 	if !listed || !c.External || c.Node == "" || c.Node == l.self {
 		return spool.Condition{}
 	}
-	now, lastContact := time.Now(), l.contacts()[c.Node]
+	now := time.Now()
+	lastContact := l.contacts()[c.Node]
 	if m, _ := l.network.parts(); m == nil {
 		lastContact = now.Add(-presenceLag)
 	}

@@ -71,7 +71,8 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 			err = errors.Join(err, m.close(context.WithoutCancel(ctx)))
 		}
 	}()
-	cfg, id := s.cfg, s.id.Get()
+	cfg := s.cfg
+	id := s.id.Get()
 	view := newMembershipView(voters.Member{ID: id.NodeID, Name: id.Name, Incarnation: id.Incarnation, Expect: s.expected(), Alive: true})
 	contested := new(contenders)
 	m.peer, err = consensus.Open(ctx, consensus.Config{
@@ -124,7 +125,8 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 	if err := errors.Join(httpErr, raftErr); err != nil {
 		return err
 	}
-	id, st := m.id.Get(), m.peer.Status()
+	id := m.id.Get()
+	st := m.peer.Status()
 	gossip := membership.Config{
 		Meta: membership.Meta{
 			NodeID:            id.NodeID,

@@ -23,7 +23,8 @@ func (m *Member) stateLoop(ctx context.Context) {
 	for {
 		// Get the channels before reading the state, so that a change in between triggers another
 		// iteration.
-		peer, table := m.peer.Changed(), m.peer.FSM().Changed()
+		peer := m.peer.Changed()
+		table := m.peer.FSM().Changed()
 		st := m.peer.Status()
 		if st.HasState {
 			m.generation.RecordLog()
@@ -149,7 +150,8 @@ func (m *Member) meetGenerations() {
 func (m *Member) announceGeneration() {
 	m.pool.Update(func(meta *membership.Meta) {
 		if id := m.id.Get(); id.NetworkID != "" {
-			meta.NetworkID, meta.NetworkGeneration = id.NetworkID, id.NetworkGeneration
+			meta.NetworkID = id.NetworkID
+			meta.NetworkGeneration = id.NetworkGeneration
 		}
 	})
 }

@@ -42,7 +42,8 @@ func findMoves(stored map[string]assignment, table fsm.Table, nodeID string, cha
 		return nil
 	}
 	var added []config.Collector
-	named, staying := map[fsm.CollectorID]bool{}, map[fsm.CollectorID]bool{}
+	named := map[fsm.CollectorID]bool{}
+	staying := map[fsm.CollectorID]bool{}
 	for _, c := range change.After {
 		named[c.ID] = true
 		if id := stored[c.Spool].ID; id != "" {

@@ -214,11 +214,17 @@ func (n *Network) startMember(ctx context.Context, http string) error {
 // tryMember makes one attempt to open the member, and records the result for the status.
 func (n *Network) tryMember(ctx context.Context) error {
 	if err := n.id.UnsavedID(); err != nil {
-		n.change(func() { n.member, n.openErr = nil, err })
+		n.change(func() {
+			n.member = nil
+			n.openErr = err
+		})
 		return err
 	}
 	m, err := openMember(ctx, n.deps, n.http)
-	n.change(func() { n.member, n.openErr = m, err })
+	n.change(func() {
+		n.member = m
+		n.openErr = err
+	})
 	return err
 }
 

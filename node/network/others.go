@@ -76,7 +76,8 @@ func (n *Network) other(o Other, address string) Other {
 	c, err := n.clients.get(address)
 	o.Client = c
 	if err != nil {
-		o.Client, o.Why = nil, err.Error()
+		o.Client = nil
+		o.Why = err.Error()
 	}
 	return o
 }

@@ -65,7 +65,8 @@ func (q *quota) admit(state *fsm.FSM, put fsm.CollectorPut, site string) (done f
 
 // countLocked counts the other collectors with the node and with the token of put, including pending ones.
 func (q *quota) countLocked(table fsm.Table, put fsm.CollectorPut) (ofNode, ofToken int) {
-	byNode, byToken := map[fsm.CollectorID]bool{}, map[fsm.CollectorID]bool{}
+	byNode := map[fsm.CollectorID]bool{}
+	byToken := map[fsm.CollectorID]bool{}
 	add := func(id fsm.CollectorID, node, token string) {
 		if id != put.ID && node == put.Node {
 			byNode[id] = true

@@ -88,7 +88,8 @@ func (r *registrar) begin(ctx context.Context) error {
 	}
 	known := r.stored()
 	r.effective = r.cfg
-	r.effective.ID, r.effective.Port = known.ID, cmp.Or(r.cfg.Port, known.Port)
+	r.effective.ID = known.ID
+	r.effective.Port = cmp.Or(r.cfg.Port, known.Port)
 	r.failure.set("not registered yet", nil)
 	if r.effective.Port == 0 {
 		return nil
@@ -312,7 +313,8 @@ func (r *registrar) checkDelisted(ctx context.Context) error {
 // put sends a registration. On a client node it is also a heartbeat.
 func (r *registrar) put(ctx context.Context, reg httpapi.Registration) (httpapi.Registered, error) {
 	if r.beats != nil {
-		reg.External, reg.Heartbeat = true, r.beats.Announced().String()
+		reg.External = true
+		reg.Heartbeat = r.beats.Announced().String()
 	}
 	if r.cfg.Worker {
 		_, exists := r.tables.newest().Clusters[r.cfg.Cluster]

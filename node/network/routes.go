@@ -220,7 +220,8 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 
 // serveDrain stops new files from being assigned to a collector. With ?undo it ends the drain.
 func (m *Member) serveDrain(w http.ResponseWriter, r *admin.Request, undo bool) error {
-	cluster, id := r.PathValue("name"), r.PathValue("id")
+	cluster := r.PathValue("name")
+	id := r.PathValue("id")
 	if err := m.setDraining(r.Context(), cluster, id, !undo); err != nil {
 		return err
 	}
@@ -304,8 +305,10 @@ func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange
 	}
 	table := n.Clusters()
 	if !slices.EqualFunc(c.Collectors, table.Clusters[r.PathValue("name")].Collectors, func(x, y httpapi.ClusterCollector) bool {
-		x.Alive, x.AbsentSince = y.Alive, y.AbsentSince // these may have changed since the GET
-		x.NodeName = y.NodeName                         // the table itself has no names
+		// these may have changed since the GET
+		x.Alive = y.Alive
+		x.AbsentSince = y.AbsentSince
+		x.NodeName = y.NodeName // the table itself has no names
 		return x == y
 	}) {
 		return httpapi.Problemf(httpapi.ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")

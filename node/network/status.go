@@ -24,7 +24,8 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	var reason string
 	var remedy message.Text
 	code := spool.CodeNetwork
-	st.Index, st.NetworkID = n.tables.index(), n.ID()
+	st.Index = n.tables.index()
+	st.NetworkID = n.ID()
 	st.NetworkGeneration = n.id.Get().NetworkGeneration
 	if c := n.Outdated(); !c.OK() {
 		st.Role = httpapi.RoleFollower
@@ -51,7 +52,8 @@ func (n *Network) Status(st *httpapi.Status) spool.Condition {
 	case n.isStatic():
 		st.Role = httpapi.RoleStatic
 	case n.notOpenReason() != "":
-		reason, remedy = n.notOpenReason(), message.Of(remedyDisk)
+		reason = n.notOpenReason()
+		remedy = message.Of(remedyDisk)
 	}
 	switch {
 	case n.Departure.HasLeft():

@@ -48,7 +48,8 @@ func (n *Network) Clusters() httpapi.Clusters {
 	}
 	if m, _ := n.parts(); m != nil {
 		current := m.leaderName() != ""
-		out.HasLeader, out.Keys = &current, keyNames(n.guard.KeyNames())
+		out.HasLeader = &current
+		out.Keys = keyNames(n.guard.KeyNames())
 		if n.guard != nil {
 			out.Members = m.sites.Announced()
 		}

@@ -47,7 +47,8 @@ func newTableStore(t fsm.Table) *tableStore {
 // ignored with a warning, because the network will supply the table again.
 func openTableStore(dir string, log *slog.Logger) *tableStore {
 	s := newTableStore(fsm.Table{})
-	s.path, s.log = filepath.Join(dir, datadir.TableFile), log
+	s.path = filepath.Join(dir, datadir.TableFile)
+	s.log = log
 	s.file = datadir.NewFile(s.path)
 	table, err := readTable(s.path)
 	if err != nil {

@@ -20,7 +20,8 @@ func BlackHole(t testing.TB, address string) netip.AddrPort {
 		t.Cleanup(func() { _ = unix.Close(fd) })
 		return fd
 	}
-	at, listener := netip.MustParseAddrPort(address), socket()
+	at := netip.MustParseAddrPort(address)
+	listener := socket()
 	if err := errors.Join(unix.Bind(listener, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}), unix.Listen(listener, 0)); err != nil {
 		t.Fatal(err)
 	}

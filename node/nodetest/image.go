@@ -20,7 +20,8 @@ func MustCopyDisk(t testing.TB, from, to string) {
 		if err != nil {
 			return err
 		}
-		source, target := filepath.Join(from, name), filepath.Join(to, name)
+		source := filepath.Join(from, name)
+		target := filepath.Join(to, name)
 		switch e.Type() {
 		case fs.ModeDir:
 			return os.MkdirAll(target, info.Mode().Perm())

@@ -285,7 +285,8 @@ func (in *Inboxes) DeadLetters(selects outbox.DeadSelector) (stores []deadletter
 
 // deadLetters returns the selected dead letters of an inbox: files that a command could not process.
 func (r *role) deadLetters(selects outbox.DeadSelector) deadletter.Store {
-	aside, name := each.DeadLetters{Inbox: r.cfg.Spool, Forget: r.forget}, string(r.cfg.ID)
+	aside := each.DeadLetters{Inbox: r.cfg.Spool, Forget: r.forget}
+	name := string(r.cfg.ID)
 	aside.Select = func(id spool.ID, name string) bool { return selects(outbox.DeadEntry{ID: id, Name: name}) }
 	file := func(d each.Dead) httpapi.DeadFile {
 		return httpapi.DeadFile{

@@ -97,7 +97,8 @@ func (r recorder) eventOf(p inbox.Publication) history.Event {
 	}
 	i := strings.LastIndexByte(p.Hops, ',')
 	if last := strings.TrimSpace(p.Hops[i+1:]); from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable || last == from.Node {
-		e.Peer, e.Hops = last, p.Hops[:max(i, 0)]
+		e.Peer = last
+		e.Hops = p.Hops[:max(i, 0)]
 	}
 	return e
 }

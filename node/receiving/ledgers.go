@@ -37,10 +37,12 @@ func (in *Inboxes) checkLedger(c config.Collector) error {
 func (in *Inboxes) SaveLedgers() {
 	in.saving.Lock()
 	defer in.saving.Unlock()
-	owners, paths := map[string]fsm.CollectorID{}, map[string]string{}
+	owners := map[string]fsm.CollectorID{}
+	paths := map[string]string{}
 	for _, r := range in.all() {
 		if id := r.ledger.Load(); id != nil {
-			owners[id.String()], paths[string(r.cfg.ID)] = r.cfg.ID, r.cfg.Spool
+			owners[id.String()] = r.cfg.ID
+			paths[string(r.cfg.ID)] = r.cfg.Spool
 		}
 	}
 	if err := errors.Join(in.ledgers.Put(owners), in.paths.Put(paths)); err != nil {

@@ -58,7 +58,8 @@ func (s *senderNames) lookUp(id string) string {
 		maxAge = unknownNameAge
 	}
 	if s.list != nil && time.Since(s.listed) > maxAge {
-		s.byID, s.listed = s.list(), time.Now()
+		s.byID = s.list()
+		s.listed = time.Now()
 	}
 	return s.byID[id]
 }

@@ -107,7 +107,8 @@ func (r *role) stopReason() string {
 // issues returns the issues of an inbox. Entries in its dead/ directory are not an issue: they were
 // never acknowledged, so their senders send them again.
 func (r *role) issues() []health.Issue {
-	box, all := r.inbox.Load(), r.blockers()
+	box := r.inbox.Load()
+	all := r.blockers()
 	if err := box.UploadErr(); err != nil {
 		all = append(all, r.subject().Issue("uploads", diskguard.Explain(r.cfg.Spool, fmt.Errorf("uploads fail repeatedly: %w", err))))
 	}
@@ -162,7 +163,8 @@ func (r *role) lacksReader(u inbox.Unread, now time.Time) bool {
 
 // blockers returns the issues under which an inbox accepts no file at all, the most specific first.
 func (r *role) blockers() (all []health.Issue) {
-	subject, path := r.subject(), r.cfg.Spool
+	subject := r.subject()
+	path := r.cfg.Spool
 	if r.isStalled() {
 		return []health.Issue{diskguard.StallIssue(subject, path)}
 	}

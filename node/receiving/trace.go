@@ -93,13 +93,16 @@ func (r *role) locateAttempts(search *trace.Search, s httpapi.Step) error {
 		return nil
 	}
 	found, err := each.Find(r.cfg.Spool, s.Name)
-	s.Step, s.Now = httpapi.StepTried, true
+	s.Step = httpapi.StepTried
+	s.Now = true
 	for _, one := range found {
-		s.Attempts, s.Next = one.Tries, trace.Time(one.Next)
+		s.Attempts = one.Tries
+		s.Next = trace.Time(one.Next)
 		c := spool.Condition{Reason: "the command is running"}
 		switch {
 		case status.Waiting > 0:
-			s.Next, c = nil, spool.Stuck(spool.CodeEach, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool)
+			s.Next = nil
+			c = spool.Stuck(spool.CodeEach, "`bucket-relay each` is not running", "start `bucket-relay each` for "+r.cfg.Spool)
 		case s.Next != nil && status.Blocker.Reason != "":
 			c = blockerCondition(status.Blocker)
 		case s.Next != nil:

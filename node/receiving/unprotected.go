@@ -155,7 +155,8 @@ func (r *retentionObserver) epochLocked(id spool.ID) *epochFiles {
 		return e
 	}
 	if r.epochs == nil || len(r.epochs) >= maxEpochs {
-		r.others, r.epochs = r.withEpochsLocked(), map[outboxEpoch]*epochFiles{}
+		r.others = r.withEpochsLocked()
+		r.epochs = map[outboxEpoch]*epochFiles{}
 	}
 	r.epochs[key] = &epochFiles{firstSeq: id.Seq}
 	return r.epochs[key]

@@ -232,7 +232,8 @@ func (p pace) filesPerS() float64 {
 	if len(p.samples) == 0 {
 		return 0
 	}
-	first, last := p.samples[0], p.samples[len(p.samples)-1]
+	first := p.samples[0]
+	last := p.samples[len(p.samples)-1]
 	return float64(max(0, last.total-first.total)) / max(1, last.at.Sub(first.at).Seconds())
 }
 

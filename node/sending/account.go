@@ -39,7 +39,8 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 		a.addLosses(copied.Losses, r.cfg.Copy)
 		a.pendingLoss = copied.PendingLoss
 		a.addEntries(copied.Stats)
-		a.Delivered, a.DeliveredBytes = copied.Account.Delivered.Files, copied.Account.Delivered.Bytes
+		a.Delivered = copied.Account.Delivered.Files
+		a.DeliveredBytes = copied.Account.Delivered.Bytes
 		a.ToGo += copied.Account.ToGo.Files
 		a.ToGoBytes += copied.Account.ToGo.Bytes
 		a.Failed += copied.Account.Failed.Files
@@ -123,7 +124,8 @@ func conflictRemedy(l outbox.Loss, copied string) message.Text {
 // addEntries counts the entries that are still with a finder, and sorts all reasons.
 func (a *Account) addEntries(st intake.Stats) {
 	a.Counting = !st.IsCounted
-	a.ToGo, a.ToGoBytes = st.Unclaimed, st.ToGoBytes
+	a.ToGo = st.Unclaimed
+	a.ToGoBytes = st.ToGoBytes
 	leftOut := map[intake.Reason]intake.Count{}
 	leaveOut := func(why intake.Reason, count intake.Count) {
 		leftOut[why.AsLeftOut()] = leftOut[why.AsLeftOut()].Plus(count)

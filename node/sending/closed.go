@@ -115,7 +115,8 @@ func copiesSubdirectory(c config.Uploader, path string) bool {
 
 // count reads the directory, and updates v.left and v.record.
 func (v *view) count(host *mount.View, open []*role) {
-	record, left := &v.record, &v.left
+	record := &v.record
+	left := &v.left
 	countFiles := func(path string) (outbox.Leftovers, error) {
 		if left.reuse != notReused {
 			return outbox.CountClaimed(path)

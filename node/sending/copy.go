@@ -30,7 +30,8 @@ type copying struct {
 func copierRoutes(routes delivery.Routes) copydir.Routes {
 	out := routes.ForCopier()
 	if _, isHeld := routes.Rules.(heldRules); isHeld {
-		out.Targets, out.Listed = nil, nil
+		out.Targets = nil
+		out.Listed = nil
 		return out
 	}
 	if _, isHeld := routes.Rules.(modeAllHeldRules); isHeld {
@@ -42,7 +43,8 @@ func copierRoutes(routes delivery.Routes) copydir.Routes {
 
 // grantedSites returns [copydir.Routes.Granted]. It omits the scope collect:*, which gives a site no inbox.
 func grantedSites(routes delivery.Routes) map[copydir.Grant][]string {
-	table, granted := routes.Table, map[copydir.Grant][]string{}
+	table := routes.Table
+	granted := map[copydir.Grant][]string{}
 	for _, name := range routes.Selectable() {
 		cl := table.Clusters[name]
 		if !routing.IsAll(cl.Mode) {

@@ -57,7 +57,8 @@ func (s *fetcherSample) describe(subject health.Subject, path string, ready inta
 			own = append(own, subject.Issue("fetch-done-file "+f.Source, spool.Stuck(spool.CodeFetch, fmt.Sprintf("`bucket-relay fetch` of %s writes no .done files, so its files are not sent under `ready: done-file`", f.Source),
 				"remove `ready: done-file` from this outbox, or retire the fetcher and give it an outbox of its own")))
 		}
-		statuses, issues = append(statuses, FetcherStatus{f, health.Worst(own).Condition}), append(issues, own...)
+		statuses = append(statuses, FetcherStatus{f, health.Worst(own).Condition})
+		issues = append(issues, own...)
 	}
 	if s.err != nil {
 		issues = append(issues, subject.Issue("fetch-unreadable", spool.Stuck(spool.CodeDisk, "cannot read the state of `bucket-relay fetch`: "+strings.ReplaceAll(s.err.Error(), "\n", "; "),

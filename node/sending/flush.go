@@ -256,7 +256,8 @@ func (r *role) backlog() Backlog {
 		}
 	}
 	for why, c := range st.Rejected {
-		b.Failed, b.Reason = b.Failed+c.N, cmp.Or(b.Reason, why.Text)
+		b.Failed += c.N
+		b.Reason = cmp.Or(b.Reason, why.Text)
 	}
 	if st.Dead > 0 {
 		b.Reason = cmp.Or(b.Reason, "the outbox has dead letters")

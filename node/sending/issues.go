@@ -122,7 +122,8 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	}
 	if q.State == delivery.StateGone && q.Depth.Files > 0 {
 		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
-		q.NodeName, q.Token = cmp.Or(q.NodeName, former.NodeName), cmp.Or(q.Token, former.Token)
+		q.NodeName = cmp.Or(q.NodeName, former.NodeName)
+		q.Token = cmp.Or(q.Token, former.Token)
 		c.SetRemedy("%s", stranded{q, loopback.Table(), loopback.ActiveSince}.remedy())
 		if q.NodeName == "" { // the collector was never in this node's table, so it may belong to a lost network
 			c.SetRemedy("%s", message.First(loopback.AdoptionRemedy(), c.RemedyText()))

@@ -103,10 +103,12 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	}
 	links := httplink.NewPool(client)
 	var rate *link.RateLimit
-	open, maxConn := link.Opener(links.Open), c.MaxConn
+	open := link.Opener(links.Open)
+	maxConn := c.MaxConn
 	if c.Rate > 0 {
 		rate = link.NewRateLimit(c.Rate)
-		open, maxConn = rate.Wrap(open), rate.MaxRequests(c.MaxConn)
+		open = rate.Wrap(open)
+		maxConn = rate.MaxRequests(c.MaxConn)
 	}
 	if maxConn > 1 {
 		open = link.WithStandby(open)
@@ -121,7 +123,8 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own.Spool = c.Name
 	own.Logger = log
 	own.Rate = c.Rate
-	own.SendWindow, own.HasCentralWindow = window, c.HasCentralWindow
+	own.SendWindow = window
+	own.HasCentralWindow = c.HasCentralWindow
 	u := delivery.Open(own, ob, open, o.router.routesOf(c, table))
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, tallies: tallies, rate: rate, log: log, monitor: monitor}
 	r.mount, _ = mount.PointOf(c.Spool)

@@ -38,7 +38,8 @@ func pauseKey(kind, name string) string { return kind + " " + name }
 
 // all returns the active pauses, sorted by kind and name.
 func (p *pauses) all() (all []httpapi.Pause) {
-	saved, now := p.saved.All(), time.Now()
+	saved := p.saved.All()
+	now := time.Now()
 	for _, key := range slices.Sorted(maps.Keys(saved)) {
 		if one := saved[key]; isActive(one, now) {
 			all = append(all, one)
@@ -139,7 +140,8 @@ func (p *pauses) add(all ...httpapi.Pause) error {
 func (p *pauses) remove(kind string, names []string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	active, left := p.all(), map[string]httpapi.Pause{}
+	active := p.all()
+	left := map[string]httpapi.Pause{}
 	for _, one := range active {
 		if one.Kind != kind || !slices.Contains(names, one.Name) {
 			left[pauseKey(one.Kind, one.Name)] = one

@@ -264,7 +264,8 @@ func (ds *outboxDirs) save() {
 // formerEntries returns the content of former-outboxes.json, and the map key of each directory in it. That key is the
 // directory's last path. If another former directory has that path too, the key is "<path>#<spool id>".
 func (ds *outboxDirs) formerEntries() (entries map[string]formerRecord, keys map[*outboxDir]string) {
-	entries, keys = map[string]formerRecord{}, map[*outboxDir]string{}
+	entries = map[string]formerRecord{}
+	keys = map[*outboxDir]string{}
 	for _, d := range ds.list {
 		if !d.state.isFormer() || d.path == "" { // without a path, the next start could not find the directory
 			continue

@@ -91,7 +91,8 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 	if err != nil {
 		return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
-	resends, files := make([]*delivery.Resend, len(roles)), make([][]outbox.Archived, len(roles))
+	resends := make([]*delivery.Resend, len(roles))
+	files := make([][]outbox.Archived, len(roles))
 	for i, r := range roles {
 		resends[i], err = r.uploader.NewResend(req.To, req.IgnoreRules)
 		if err != nil {
@@ -187,7 +188,8 @@ func (t *resendTally) selects(f outbox.Archived, skipped string) bool {
 		}
 		return false
 	}
-	t.Files, t.Bytes = t.Files+1, t.Bytes+f.Size
+	t.Files++
+	t.Bytes += f.Size
 	if f.Shortened {
 		t.Shortened++
 	}

@@ -63,7 +63,8 @@ func retainedOf(queues []delivery.QueueStatus, table fsm.Table, onDisk int) (tot
 	}
 	if total.Files > onDisk {
 		total.Bytes = int64(float64(total.Bytes) * float64(onDisk) / float64(total.Files))
-		total.Files, total.Failed = onDisk, min(total.Failed, onDisk)
+		total.Files = onDisk
+		total.Failed = min(total.Failed, onDisk)
 	}
 	if total.Files == 0 {
 		return Retained{}
@@ -95,7 +96,8 @@ func (s Status) retainedSpace() spool.Condition {
 	resource := "space"
 	usedInodes := 2 * int64(s.Retained.Files) // each file has a stored receipt
 	if inodes := float64(usedInodes) / float64(usedInodes+s.Space.FreeInodes); s.Space.Inodes > 0 && inodes > share {
-		share, resource = inodes, "inodes"
+		share = inodes
+		resource = "inodes"
 	}
 	if share < warnShare {
 		return spool.Condition{}
@@ -152,7 +154,8 @@ type retentionCause struct {
 }
 
 func causeOfRetention(q delivery.QueueStatus) retentionCause {
-	r, collector := q.Retained, message.Collector(holderOf(q), "")
+	r := q.Retained
+	collector := message.Collector(holderOf(q), "")
 	isIdle := time.Since(r.LastFinished) >= idleTime && time.Since(r.Oldest) >= idleTime
 	switch {
 	case q.Condition.Code == spool.CodeRetained && r.Files < delivery.MaxRetained: // the queries fail
@@ -202,7 +205,8 @@ func diskBytes(files int, bytes int64) int64 { return max(bytes, int64(files)*bl
 
 // roundedBytes formats a size in decimal units, with two significant digits.
 func roundedBytes(n int64) string {
-	value, units := float64(n), []string{"bytes", "KB", "MB", "GB", "TB"}
+	value := float64(n)
+	units := []string{"bytes", "KB", "MB", "GB", "TB"}
 	for ; value >= 995 && len(units) > 1; units = units[1:] {
 		value /= 1000
 	}

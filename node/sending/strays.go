@@ -38,7 +38,8 @@ func openBareDir(path string) (*bareDir, error) {
 	nearest, err := disk.Open(path)
 	needsParent := func(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) }
 	for needsParent(err) && filepath.Dir(path) != path {
-		path, below = filepath.Dir(path), append([]string{filepath.Base(path)}, below...)
+		below = append([]string{filepath.Base(path)}, below...)
+		path = filepath.Dir(path)
 		nearest, err = disk.Open(path)
 	}
 	if err != nil {

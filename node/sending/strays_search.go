@@ -74,7 +74,8 @@ func searchStrays(outboxes map[string]outbox.Selection, timeout time.Duration) (
 		record strayRecord
 		err    error
 	}
-	searches, deadline := map[string]*search{}, time.Now().Add(timeout)
+	searches := map[string]*search{}
+	deadline := time.Now().Add(timeout)
 	for path, sent := range outboxes {
 		s := new(search)
 		s.done = diskguard.Background(func() { s.record, s.err = searchOutbox(path, sent) })

@@ -55,7 +55,8 @@ func (t ownToken) noCollectorRemedy() message.Text {
 
 // explainQueue returns the condition of a queue, corrected if the token is the cause.
 func (t ownToken) explainQueue(q delivery.QueueStatus) spool.Condition {
-	c, failing := q.Condition, q.State == delivery.StateBackoff
+	c := q.Condition
+	failing := q.State == delivery.StateBackoff
 	isUnassigned := q.Collector == ""
 	isForbidden := failing && q.Code == link.CodeForbidden
 	isWaitingUnassigned := isUnassigned && c.Status == spool.StatusWaiting

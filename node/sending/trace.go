@@ -110,7 +110,8 @@ func asRetained(step httpapi.Step, file delivery.FileStatus) httpapi.Step {
 	step.Step = httpapi.StepRetained
 	step.Queue = cmp.Or(file.Holder, step.Queue)
 	step.Outcome = httpapi.OutcomePending
-	step.Attempts, step.Next = 0, nil
+	step.Attempts = 0
+	step.Next = nil
 	switch state := file.Processing.State; {
 	case state == spool.ProcessingFailed:
 		_, holder, _ := httpapi.CutQueueName(step.Queue)

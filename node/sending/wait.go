@@ -175,7 +175,8 @@ func (w *waiter) describe(v view) httpapi.WaitedDirectory {
 		out.Reason = v.waitingCondition().Reason
 	case v.state != statePending:
 		out.Name = v.closedStatus(w.o.node).Name
-		out.Outcome, out.Reason = httpapi.WaitFailed, "it has files, but has left the configuration"
+		out.Outcome = httpapi.WaitFailed
+		out.Reason = "it has files, but has left the configuration"
 	}
 	return out
 }
@@ -214,7 +215,8 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	out.Unasked = check.unasked(w.render)
 	drained := d.state()
 	s := w.o.statusOf(v)
-	out.Name, out.Account = s.Name, s.Account.Account
+	out.Name = s.Name
+	out.Account = s.Account.Account
 	out.LeftOut = s.Account.RenderedReasons(w.render) // another directory may end the wait before this scan
 	if !drained.isScanned || d.state() != drained {   // a mount that returns restarts the drain
 		return s
@@ -228,7 +230,8 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = fmt.Sprintf("files were deleted, renamed or dropped before they were delivered (%d)", drained.lost)
 	case s.Copy != nil && s.Copy.IsEmpty:
-		out.Outcome, out.Reason = httpapi.WaitFailed, "it has become empty"
+		out.Outcome = httpapi.WaitFailed
+		out.Reason = "it has become empty"
 	case !isRetried:
 		out.Reason = "it is trying a file for a directory that an inbox could not write to"
 	case !isRechecked && !check.isOverdue():

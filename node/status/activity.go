@@ -86,7 +86,8 @@ func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int
 	latest.outBytes = increase(r.bytes.out, bytes.out)
 	latest.inBytes = increase(r.bytes.in, bytes.in)
 	r.bytes = bytes
-	r.last, r.arrived = now, map[source]amount{}
+	r.last = now
+	r.arrived = map[source]amount{}
 	r.readings = append(r.readings[max(0, len(r.readings)-rateReadings+1):], latest)
 
 	s := r.sampleLocked(now)
@@ -101,7 +102,8 @@ func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int
 		s.Sent += a.files
 		s.SentBytes += a.bytes
 	}
-	s.Queued, s.SitesQueued = 0, sitesQueued
+	s.Queued = 0
+	s.SitesQueued = sitesQueued
 	for _, sp := range spools {
 		if sp.Kind == httpapi.KindOutbox {
 			s.Queued += sp.Queued + sp.InFlight
@@ -149,7 +151,8 @@ func (r *Recorder) sampleLocked(now time.Time) *httpapi.ActivitySample {
 }
 
 func (r *Recorder) ratesLocked() []httpapi.ActivityRate {
-	seconds, sums := 0.0, map[route]amount{}
+	seconds := 0.0
+	sums := map[route]amount{}
 	for _, one := range r.readings {
 		seconds += one.seconds
 		for key, a := range one.traffic {

@@ -27,7 +27,8 @@ func (r *Recorder) CountArrival(a receiving.Arrival) {
 
 // senderRatesLocked never returns nil, which would mean that the node does not measure these rates.
 func (r *Recorder) senderRatesLocked() []httpapi.SenderRate {
-	seconds, sums := 0.0, map[source]amount{}
+	seconds := 0.0
+	sums := map[source]amount{}
 	for _, one := range r.readings {
 		seconds += one.seconds
 		for key, a := range one.arrived {

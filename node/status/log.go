@@ -72,6 +72,7 @@ func (l *Log) write(p Problem) {
 
 // named returns a problem as the log shows it.
 func (s *Snapshot) named(p Problem) Problem {
-	p.Name, p.Condition = cmp.Or(s.NameOf(p.Subject), p.Name), s.View.Condition(p.Condition)
+	p.Name = cmp.Or(s.NameOf(p.Subject), p.Name)
+	p.Condition = s.View.Condition(p.Condition)
 	return p
 }

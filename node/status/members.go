@@ -51,7 +51,8 @@ func (r *Reporter) memberIssues() (all []health.Issue) {
 func (r *Reporter) briefAbsences() (all []health.Issue) {
 	for _, p := range r.cfg.Network.BriefAbsences() {
 		issue := memberIssue(p)
-		issue.Status, issue.IsMinor = spool.StatusWaiting, true
+		issue.Status = spool.StatusWaiting
+		issue.IsMinor = true
 		all = append(all, issue)
 	}
 	return all
@@ -87,7 +88,8 @@ func (r *Reporter) clusterIssues(outboxes []sending.Status, sites []httpapi.Site
 			}
 		}
 	}
-	clusters, absences := r.cfg.Network.Clusters().Clusters, r.cfg.Network.Loopback()
+	clusters := r.cfg.Network.Clusters().Clusters
+	absences := r.cfg.Network.Loopback()
 	for _, name := range slices.Sorted(maps.Keys(clusters)) {
 		cluster := clusters[name]
 		cluster.Collectors = slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c httpapi.ClusterCollector) bool {

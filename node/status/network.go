@@ -66,7 +66,8 @@ func (r *Reporter) networkCause() string { return r.node.Issue("network", spool.
 // A client node is stuck only if its token is rejected. A lost link is normal for a remote site, and
 // the client reconnects by itself.
 func (r *Reporter) networkIssue(subject health.Subject, c spool.Condition) health.Issue {
-	reason, remedy := c.ReasonText(), c.RemedyText()
+	reason := c.ReasonText()
+	remedy := c.RemedyText()
 	issue := subject.Issue("network", spool.Waiting(c.Code, reason, message.First(remedy, remedyPeers)))
 	switch {
 	case r.cfg.UsesToken && remedy != nil:
@@ -152,7 +153,8 @@ func (r *Reporter) unregisteredInboxes() map[string]unregisteredInbox {
 // inboxStatuses returns the status of every inbox. An inbox also has an issue if senders cannot
 // reach its collector.
 func (r *Reporter) inboxStatuses() []receiving.Status {
-	all, loopback := r.cfg.Inboxes.Statuses(), r.cfg.Network.Loopback()
+	all := r.cfg.Inboxes.Statuses()
+	loopback := r.cfg.Network.Loopback()
 	for i, s := range all {
 		subject := health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}
 		if c := r.cfg.Tunnels.InboxCondition(s.Collector.ID, s.Contacted); !c.OK() {

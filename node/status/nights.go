@@ -32,7 +32,8 @@ type nights struct {
 func (n *nights) observe(sites []httpapi.Site, allowed time.Duration) offTimes {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	now, lastOff := time.Now(), map[fsm.CollectorID]time.Time{}
+	now := time.Now()
+	lastOff := map[fsm.CollectorID]time.Time{}
 	for _, site := range sites {
 		isAway := site.Silent || site.LastContact.Before(n.started) // a restarted member needs time to call a site silent
 		for _, id := range site.Collectors {

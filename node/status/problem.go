@@ -50,8 +50,10 @@ func advance(before map[string]Problem, now time.Time, issues ...[]health.Issue)
 	after := map[string]Problem{}
 	for cause, issue := range byCause(slices.Concat(issues...)) {
 		p := before[cause]
-		p.Issue, p.Absent = issue, time.Time{}
-		p.Lasting, p.Alarming = p.present.extend(now), issue.Severity().IsAlarm() && p.alarm.extend(now)
+		p.Issue = issue
+		p.Absent = time.Time{}
+		p.Lasting = p.present.extend(now)
+		p.Alarming = issue.Severity().IsAlarm() && p.alarm.extend(now)
 		if p.Since.IsZero() {
 			p.Since = p.present.first
 		}
@@ -76,11 +78,13 @@ func byCause(issues []health.Issue) map[string]health.Issue {
 	merged := map[string]health.Issue{}
 	for _, issue := range issues {
 		worst, isShared := merged[issue.Cause]
-		files, oldest := worst.Files+issue.Files, max(worst.Oldest, issue.Oldest)
+		files := worst.Files + issue.Files
+		oldest := max(worst.Oldest, issue.Oldest)
 		if !isShared || issue.Severity().Compare(worst.Severity()) > 0 {
 			worst = issue
 		}
-		worst.Files, worst.Oldest = files, oldest
+		worst.Files = files
+		worst.Oldest = oldest
 		merged[issue.Cause] = worst
 	}
 	return merged

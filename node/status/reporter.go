@@ -119,7 +119,8 @@ func (r *Reporter) Spools() httpapi.Spools {
 
 // Queues returns the response to GET /v1/queues.
 func (r *Reporter) Queues() httpapi.QueueList {
-	list, view := httpapi.QueueList{Queues: []httpapi.Queue{}}, r.cfg.Viewer.View()
+	list := httpapi.QueueList{Queues: []httpapi.Queue{}}
+	view := r.cfg.Viewer.View()
 	for _, s := range r.cfg.Outboxes.Statuses() {
 		queues := queuesOf(view, s)
 		view.Queues(queues)
@@ -194,7 +195,8 @@ func (r *Reporter) snapshot() Snapshot {
 
 // read returns a snapshot without its spools. It adds the notices and the advice that do not affect this node's status.
 func (r *Reporter) read(now roles) Snapshot {
-	view, sites := r.cfg.Viewer.View(), r.cfg.Network.Sites()
+	view := r.cfg.Viewer.View()
+	sites := r.cfg.Network.Sites()
 	st, issues := r.status(view, now)
 	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites), r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
 	if !r.cfg.IsClient {
@@ -257,7 +259,8 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 	for _, reg := range r.cfg.Collectors.Registrations() {
 		if !reg.OK() {
 			issue := r.registrationIssue(reg, network.OK())
-			st.Reason, issues = cmp.Or(st.Reason, view.Text(issue.ReasonText())), append(issues, issue)
+			st.Reason = cmp.Or(st.Reason, view.Text(issue.ReasonText()))
+			issues = append(issues, issue)
 		}
 	}
 	issues = append(r.withNetworkFault(issues), r.cfg.State.issues(r.node, r.cfg.DataDir)...)

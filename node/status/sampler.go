@@ -80,7 +80,8 @@ func (s *Sampler) Sample() *Snapshot {
 	s.sampling.Lock()
 	defer s.sampling.Unlock()
 	next := s.compute()
-	next.Time, next.outdated = time.Now(), make(chan struct{})
+	next.Time = time.Now()
+	next.outdated = make(chan struct{})
 	next.Problems = advance(s.problems(), next.Time, next.allIssues())
 	if previous := s.latest.Swap(&next); previous != nil {
 		close(previous.outdated)

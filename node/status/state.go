@@ -111,7 +111,8 @@ func (s *State) NotReloaded(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		s.loaded, s.loadErr = time.Now(), ""
+		s.loaded = time.Now()
+		s.loadErr = ""
 		return
 	}
 	first, more, _ := strings.Cut(err.Error(), "\n")

@@ -41,7 +41,8 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
 	}
 	if a := s.Account; a != nil {
-		out.Account, out.LeftOut = &a.Account, a.RenderedReasons(view.Text)
+		out.Account = &a.Account
+		out.LeftOut = a.RenderedReasons(view.Text)
 	}
 	setIssue(&out, worst)
 	out.Closed = s.Closed
@@ -135,7 +136,8 @@ func targetOf(view display.View, q delivery.QueueStatus, wireBytes uint64) httpa
 	t.Patched = q.Totals.Patched
 	t.SavedBytes = q.Totals.SavedBytes
 	t.Superseded = q.Totals.Superseded
-	t.Ordered, t.BlockedBy = q.Ordered, q.BlockedBy
+	t.Ordered = q.Ordered
+	t.BlockedBy = q.BlockedBy
 	t.Retained = retainedOf(view, q)
 	t.Processed = q.Retained.Processed
 	t.Discarded = q.Retained.Discarded
@@ -289,13 +291,15 @@ func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 	}
 	setIssue(&out, worst)
 	if c.Acknowledge == config.AcknowledgeProcessed {
-		out.Inbox.Acknowledge, out.Inbox.Unprotected = string(c.Acknowledge), httpapi.Unprotected(s.Unprotected)
+		out.Inbox.Acknowledge = string(c.Acknowledge)
+		out.Inbox.Unprotected = httpapi.Unprotected(s.Unprotected)
 	}
 	if st.Unread.Files >= 0 {
 		out.Inbox.Unread = &httpapi.Unread{Files: st.Unread.Files, Oldest: timeOf(st.Oldest)}
 	}
 	backlog, since := s.Each.Backlog()
-	out.Each.Backlog, out.Each.BacklogS = backlog, secondsSince(since)
+	out.Each.Backlog = backlog
+	out.Each.BacklogS = secondsSince(since)
 	if s.Each.Err != nil {
 		out.Each.Unreadable = s.Each.Err.Error()
 	}

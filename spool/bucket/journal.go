@@ -22,7 +22,10 @@ func (m *Maker) beginJournal(s *slice) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = dir.Close(), stage.Close() }()
+	defer func() {
+		_ = dir.Close()
+		_ = stage.Close()
+	}()
 	f, err := stage.Create(s.file(suffixJournal), 0o600)
 	if err != nil {
 		return err
@@ -30,7 +33,8 @@ func (m *Maker) beginJournal(s *slice) error {
 	if _, err := f.Write([]byte(journalMagic)); err != nil {
 		return errors.Join(err, f.Close(), stage.Remove(s.file(suffixJournal)))
 	}
-	s.journal, s.journaled = f, true
+	s.journal = f
+	s.journaled = true
 	return nil
 }
 
@@ -49,7 +53,8 @@ func readJournal(data []byte) (entries [][]byte, damaged bool) {
 		return nil, !bytes.HasPrefix([]byte(journalMagic), data)
 	}
 	for len(rest) >= recordHeader {
-		length, sum := int64(binary.BigEndian.Uint32(rest)), binary.BigEndian.Uint32(rest[4:])
+		length := int64(binary.BigEndian.Uint32(rest))
+		sum := binary.BigEndian.Uint32(rest[4:])
 		if length > int64(len(rest)-recordHeader) {
 			return entries, false
 		}

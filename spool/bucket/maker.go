@@ -146,7 +146,8 @@ func (m *Maker) currentLocked(now time.Time) (*slice, error) {
 	// Compute the remaining time from the wall clock, but keep the monotonic reading in the
 	// deadline. Setting the wall clock back must not delay the slice.
 	s.due = now.Add(at.end(m.cfg.Unit).Sub(now))
-	m.current, m.waiting = s, append(m.waiting, s)
+	m.current = s
+	m.waiting = append(m.waiting, s)
 	m.timer.Reset(0)
 	return s, nil
 }
@@ -160,7 +161,8 @@ func (m *Maker) endLocked() {
 	if s.journal != nil {
 		_ = s.journal.Close() // the kernel already has the data
 	}
-	m.current, s.due = nil, time.Now()
+	m.current = nil
+	s.due = time.Now()
 	m.timer.Reset(0)
 }
 

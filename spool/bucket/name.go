@@ -52,7 +52,8 @@ func nameOf(prefix, suffix string, s slot, nth int) string {
 // ErrName.
 func Parse(name, prefix, suffix string) (day, number int64, err error) {
 	suffix = cmp.Or(suffix, DefaultSuffix)
-	s, nth := slot{}, 1
+	s := slot{}
+	nth := 1
 	numbers := strings.TrimSuffix(strings.TrimPrefix(name, prefix), suffix)
 	_, _ = fmt.Sscanf(numbers, "%d.%d~%d", &s.day, &s.n, &nth) // the comparison below detects parse errors
 	if s.n < 0 || nth < 1 || name != nameOf(prefix, suffix, s, nth) {

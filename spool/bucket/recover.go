@@ -64,7 +64,10 @@ func (m *Maker) openStage() (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = dir.Close(), stage.Close() }()
+	defer func() {
+		_ = dir.Close()
+		_ = stage.Close()
+	}()
 	m.lock, err = disk.LockFile(stage.Path(), lockName)
 	if errors.Is(err, spool.ErrLocked) {
 		return ErrLocked
@@ -78,7 +81,8 @@ func (m *Maker) openStage() (err error) {
 	}
 	found := make(map[uint64]*slice) // by seq
 	err = disk.Each(stage, func(e disk.Entry) error {
-		s, suffix := &slice{}, filepath.Ext(e.Name)
+		s := &slice{}
+		suffix := filepath.Ext(e.Name)
 		_, _ = fmt.Sscanf(e.Name, "%d.%d.%d", &s.slot.day, &s.slot.n, &s.seq)
 		switch {
 		case strings.HasPrefix(e.Name, disk.NewPrefix):

@@ -72,14 +72,18 @@ func (m *Maker) commit(s *slice, content []byte) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = dir.Close(), stage.Close() }()
+	defer func() {
+		_ = dir.Close()
+		_ = stage.Close()
+	}()
 	if len(s.entries) > 0 {
 		if err := disk.ReplaceFile(stage, s.file(suffixWhole), content, 0o666); err != nil { // the umask restricts the mode
 			// The .whole file may exist despite the error. Remove it: otherwise Close could report
 			// the entries as lost although the next Open publishes them.
 			return errors.Join(err, disk.RemoveIfExists(stage, s.file(suffixWhole)))
 		}
-		s.whole, s.entries = true, nil
+		s.whole = true
+		s.entries = nil
 	}
 	// Remove the journal before the file becomes visible, because recovery treats a journal without
 	// a .whole file as unwritten and would publish its entries a second time.
@@ -93,7 +97,8 @@ func (m *Maker) commit(s *slice, content []byte) error {
 	}
 	s.journaled = false
 	for nth := 1; s.whole; nth++ { // use the first free name
-		staged, name := s.file(suffixWhole), nameOf(m.cfg.Prefix, m.cfg.Suffix, s.slot, nth)
+		staged := s.file(suffixWhole)
+		name := nameOf(m.cfg.Prefix, m.cfg.Suffix, s.slot, nth)
 		err := disk.WithLinkFallback(stage).RenameNew(staged, dir, name)
 		if errors.Is(err, fs.ErrExist) && disk.IsSameInode(stage, staged, dir, name) { // the fallback was interrupted
 			err = stage.Remove(staged)
@@ -101,7 +106,8 @@ func (m *Maker) commit(s *slice, content []byte) error {
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
-		s.whole, s.unsynced = err != nil, err == nil
+		s.whole = err != nil
+		s.unsynced = err == nil
 	}
 	if s.unsynced {
 		// After a failed sync of a file, the kernel may drop the unwritten data. It does not drop

@@ -81,7 +81,8 @@ func (t *Tracker) Begin(name string, allowance time.Duration) *Task {
 	task.WaitUntil(time.Now().Add(allowance))
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tasks[task], t.isCaughtUp = true, false
+	t.tasks[task] = true
+	t.isCaughtUp = false
 	if t.written.Tasks == 0 { // the process could freeze before the next interval
 		_ = t.writeLocked() // writeLoop repeats it
 	}
@@ -93,7 +94,8 @@ func (t *Tracker) CatchUp() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.isCaughtUp {
-		t.caughtUp, t.isCaughtUp = time.Now(), true
+		t.caughtUp = time.Now()
+		t.isCaughtUp = true
 	}
 }
 
@@ -125,7 +127,8 @@ func (t *Tracker) writeLocked() error {
 	a := Activity{Started: t.started, Tasks: len(t.tasks), CaughtUp: t.caughtUp}
 	for task := range t.tasks {
 		if since := time.Unix(0, task.since.Load()); a.Since.IsZero() || since.Before(a.Since) {
-			a.Oldest, a.Since = Truncate(task.name, maxTaskNameBytes), since
+			a.Oldest = Truncate(task.name, maxTaskNameBytes)
+			a.Since = since
 		}
 	}
 	if a == t.written {

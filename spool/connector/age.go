@@ -30,6 +30,7 @@ func StatusByAge(since time.Time) spool.Status {
 // ConditionByAge returns a condition with the status of StatusByAge.
 func ConditionByAge[R, M message.Source](code spool.Code, since time.Time, reason R, remedy M) spool.Condition {
 	c := spool.Waiting(code, reason, remedy)
-	c.Status, c.Since = StatusByAge(since), since
+	c.Status = StatusByAge(since)
+	c.Since = since
 	return c
 }

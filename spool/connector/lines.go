@@ -20,7 +20,8 @@ func AppendLine(b []byte, text string) []byte {
 // ReadLines calls visit with the text of each intact line. It counts the damaged lines that precede an intact
 // one, and reports whether the file ends with damage, as it may after a crash.
 func ReadLines(r io.Reader, visit func(text string) error) (damaged int, isTorn bool, err error) {
-	in, pending := bufio.NewReaderSize(r, 64<<10), 0
+	in := bufio.NewReaderSize(r, 64<<10)
+	pending := 0
 	for {
 		line, err := in.ReadString('\n')
 		if errors.Is(err, io.EOF) {
@@ -34,7 +35,8 @@ func ReadLines(r io.Reader, visit func(text string) error) (damaged int, isTorn 
 			pending++
 			continue
 		}
-		damaged, pending = damaged+pending, 0
+		damaged += pending
+		pending = 0
 		if err := visit(text); err != nil {
 			return damaged, false, err
 		}

@@ -75,7 +75,8 @@ type buffers struct {
 // only grows, unless withEmptied is set.
 func (b *buffers) update(freeSpace func() disk.Space, withEmptied bool) error {
 	b.workers.forget()
-	held, dead := b.countHeld(), b.outbox.CountDead()
+	held := b.countHeld()
+	dead := b.outbox.CountDead()
 	space := freeSpace()
 	paused := b.pausedSizes()
 	for f := range b.ledger.Feeds() {
@@ -171,7 +172,8 @@ func (b *buffers) holdOf(f *ledger.Feed, space disk.Space, size int64) Hold {
 // mayHaveRoom reports whether update would measure a full buffer again, or would find another hold for a pool of workers.
 func (b *buffers) mayHaveRoom(freeSpace func() disk.Space) bool {
 	b.workers.forget()
-	held, dead := b.countHeld(), b.outbox.CountDead()
+	held := b.countHeld()
+	dead := b.outbox.CountDead()
 	paused := b.pausedSizes()
 	for f := range b.ledger.Feeds() {
 		if !f.IsFull {

@@ -35,7 +35,8 @@ func (h changes) pauseEnd() time.Time {
 	if !h.isPaused {
 		return time.Time{}
 	}
-	end, quiet := h.queuedAt.Add(intake.Interval(h.size)), h.changedAt.Add(2*h.interval)
+	end := h.queuedAt.Add(intake.Interval(h.size))
+	quiet := h.changedAt.Add(2 * h.interval)
 	if quiet.Before(end) {
 		return quiet
 	}
@@ -52,7 +53,8 @@ func (history changeHistory) recordChange(old ledger.Record, size int64) {
 		return
 	}
 	if old.IsRead {
-		h.previousSize, h.previousDigest = old.Size, old.Digest
+		h.previousSize = old.Size
+		h.previousDigest = old.Digest
 	}
 	h.interval = min(time.Since(h.changedAt), intake.MaxInterval)
 	h.size = size

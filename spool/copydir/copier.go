@@ -191,7 +191,8 @@ func (c *Copier) takeRequests() requests {
 	taken.accepts = maps.Clone(taken.accepts)
 	taken.inboxes = maps.Clone(taken.inboxes)
 	c.view.IsUpToDate = c.view.IsUpToDate && !taken.forceScan
-	c.asked.scan, c.asked.forceScan = false, false
+	c.asked.scan = false
+	c.asked.forceScan = false
 	return taken
 }
 

@@ -75,7 +75,8 @@ func (u *feedUpdater) refill(f *ledger.Feed, in Inbox) {
 	isNew := f.Inbox == ""
 	hasNewDisk := !strings.HasPrefix(in.ID, f.Inbox) && !strings.HasPrefix(f.Inbox, in.ID)
 	hasLostFiles := hasNewDisk || in.Rollbacks > f.Rollbacks
-	f.Inbox, f.Rollbacks = in.ID, in.Rollbacks
+	f.Inbox = in.ID
+	f.Rollbacks = in.Rollbacks
 	l.SetFeed(f)
 	if !isNew && !hasLostFiles {
 		return
@@ -136,7 +137,8 @@ func (u *feedUpdater) skipBacklog(target string) (dueFrom uint64) {
 		if live.Lane == ledger.LaneNormal || live.Lane == ledger.LaneUrgent {
 			dueFrom = min(dueFrom, max(1, live.Cursor))
 		}
-		live.Cursor, live.Joined = l.Head(), l.Head()
+		live.Cursor = l.Head()
+		live.Joined = l.Head()
 		live.IsFull = false
 		l.SetFeed(live)
 	}

@@ -25,7 +25,8 @@ func (h *handle) Sub(name string, _ bool) (disk.Dir, error) {
 			return nil, err
 		}
 		h.forget()
-		h.last, h.lastName = &handle{Dir: sub, path: sub.Path()}, name
+		h.last = &handle{Dir: sub, path: sub.Path()}
+		h.lastName = name
 	}
 	h.last.shares++
 	return h.last, nil

@@ -52,7 +52,8 @@ func (g mountGuard) checkMount() error {
 	if err != nil {
 		return err
 	}
-	was, now := cmp.Or(stored...), g.cfg.MountPoint(g.cfg.Dir)
+	was := cmp.Or(stored...)
+	now := g.cfg.MountPoint(g.cfg.Dir)
 	if now == "" || now == was {
 		return nil
 	}

@@ -114,7 +114,8 @@ func (c *Copier) closeLedger() {
 // bindToOutbox rewinds the feeds if the log has outlived its queues, as after the restore of a backup. The files that may
 // have been queued there are sent again.
 func (c *Copier) bindToOutbox() error {
-	previous, id := c.ledger.Outbox(), c.cfg.Outbox.SpoolID().String()
+	previous := c.ledger.Outbox()
+	id := c.cfg.Outbox.SpoolID().String()
 	if previous == id {
 		return nil
 	}

@@ -59,12 +59,15 @@ func (s Source) List(ctx context.Context, enter func(dir string) bool, page func
 		case errors.Is(err, fs.ErrNotExist), disk.IsOwn(err):
 			return nil
 		case e.Type.IsDir():
-			listed.Kind, listed.Problem = remote.Unlisted, rejection(intake.Unentered(e.Name).Text)
+			listed.Kind = remote.Unlisted
+			listed.Problem = rejection(intake.Unentered(e.Name).Text)
 			partial = remote.ErrPartial
 		case err != nil:
-			listed.Kind, listed.Problem = remote.Irregular, rejection(disk.RootCauseText(err))
+			listed.Kind = remote.Irregular
+			listed.Problem = rejection(disk.RootCauseText(err))
 		case !st.Mode.IsRegular():
-			listed.Kind, listed.Problem = remote.Irregular, rejection(disk.DescribeType(st.Mode))
+			listed.Kind = remote.Irregular
+			listed.Problem = rejection(disk.DescribeType(st.Mode))
 		default:
 			listed.Version = versionOf(e.Name, st)
 		}

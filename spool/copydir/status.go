@@ -90,7 +90,8 @@ func (c *Copier) showStatus(err error) {
 	}
 	if c.dir != nil {
 		v.Unmounted = c.dir.mounts.missing
-		v.finder, v.records = c.dir.finder, c.dir.records
+		v.finder = c.dir.finder
+		v.records = c.dir.records
 		v.last = c.dir.last
 		v.IsEmpty = c.dir.isEmpty && (v.Backlog.Files > 0 || !c.dir.isAtOrigin)
 		v.IsUpToDate = c.dir.finder.IsUpToDate()
@@ -104,7 +105,8 @@ func (c *Copier) showStatus(err error) {
 func (c *Copier) showProgress() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.view.finder, c.view.records = c.dir.finder, c.dir.records
+	c.view.finder = c.dir.finder
+	c.view.records = c.dir.records
 	c.view.Backlog = c.backlog.Backlog
 	c.view.Recorded = c.ledger.Records().Len()
 	c.view.staging = ""
@@ -155,7 +157,8 @@ func (c *Copier) Status() Status {
 		}
 		v.Restless.N++
 		if v.Restless.N == 1 || name < v.Restless.Sample {
-			v.Restless.Sample, v.Restless.Oldest = name, since
+			v.Restless.Sample = name
+			v.Restless.Oldest = since
 		}
 	}
 	return v.Status

@@ -138,7 +138,8 @@ func (t *takeover) isCandidate(f *ledger.Feed, e ledger.Entry, r ledger.Record) 
 // pendingNames returns the names among entries of which a target has yet to get an earlier copy. That copy would replace
 // a file that the target has confirmed.
 func (t *takeover) pendingNames(target string, entries []ledger.Entry) (map[string]bool, error) {
-	pending, isQueued := map[string]bool{}, map[string]bool{}
+	pending := map[string]bool{}
+	isQueued := map[string]bool{}
 	isForTarget := func(w ledger.WithheldCopy) bool { return slices.Contains(w.To.List(), target) }
 	for _, e := range entries {
 		if slices.ContainsFunc(t.ledger.Withheld()[e.Name], isForTarget) {

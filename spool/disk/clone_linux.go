@@ -5,7 +5,8 @@ import "golang.org/x/sys/unix"
 // Clone gives the empty file "to" the content of "from" as a reflink, and reports whether that succeeded. The files
 // share their blocks until one of them changes.
 func Clone(to, from File) bool {
-	target, source := osFileOf(to), osFileOf(from)
+	target := osFileOf(to)
+	source := osFileOf(from)
 	if target == nil || source == nil {
 		return false
 	}

@@ -112,7 +112,8 @@ func (d *osDir) Link(name string, to Dir, newName string) error {
 	if err != nil {
 		return err
 	}
-	from, as := filepath.Join(d.path, name), filepath.Join(t.path, newName)
+	from := filepath.Join(d.path, name)
+	as := filepath.Join(t.path, newName)
 	if target, err := os.Readlink(from); err == nil { // on some systems link(2) follows symbolic links
 		return os.Symlink(target, as)
 	}

@@ -23,7 +23,8 @@ func InheritanceOf(d Dir) (in Inheritance, err error) {
 		return in, err
 	}
 	if st.Mode&fs.ModeSetgid != 0 {
-		in.setgid, in.group = true, st.GID
+		in.setgid = true
+		in.group = st.GID
 	}
 	in.defaultACL, err = o.defaultACL()
 	return in, err

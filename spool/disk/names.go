@@ -45,7 +45,8 @@ func (t *Tree) ListedPath(wanted string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		listed, rest = path.Join(listed, name), below
+		listed = path.Join(listed, name)
+		rest = below
 	}
 	return listed, nil
 }

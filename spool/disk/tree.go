@@ -109,7 +109,8 @@ func (t *Tree) withParent(path string, create bool, do func(d Dir, name string) 
 	if slash < 0 {
 		return do(t.Dir, path)
 	}
-	dir, name := path[:slash], path[slash+1:]
+	dir := path[:slash]
+	name := path[slash+1:]
 	if !fs.ValidPath(dir) || dir == "." || name == "" || name == ".." {
 		return &fs.PathError{Op: "open", Path: path, Err: fs.ErrInvalid}
 	}
@@ -202,7 +203,8 @@ func (t *Tree) mkdir(parent Dir, name string) (Dir, error) {
 // systemd service may be forbidden to set the setgid bit, only a member of a group may assign that
 // group, and some file systems have no modes.
 func (t *Tree) inheritPermissions(d Dir, parent Stat) {
-	group, plain := t.Group, parent.Mode&^fs.ModeSetgid
+	group := t.Group
+	plain := parent.Mode &^ fs.ModeSetgid
 	if group < 0 {
 		group = int(parent.GID)
 	}

@@ -190,7 +190,8 @@ func (in *Inbox) logUnreadFiles(nextDir string) {
 // dropParts removes the partial uploads from the former inbox directory. Their senders start again
 // in the new directory, and nothing else would free the space.
 func (in *Inbox) dropParts() error {
-	l, now := in.ledger.Load(), in.cfg.seams.now()
+	l := in.ledger.Load()
+	now := in.cfg.seams.now()
 	if err := in.confirmLedger(); err != nil {
 		return err
 	}

@@ -263,7 +263,8 @@ func (x *index) state(k itemKey) (state rowState, known bool) {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	e, seq := x.epochs[k.epoch()], k.id().Seq
+	e := x.epochs[k.epoch()]
+	seq := k.id().Seq
 	if seq <= e.watermark {
 		return rowSettled, true
 	}

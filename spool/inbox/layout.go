@@ -85,7 +85,8 @@ func (l layout) checkWindowsPath(wanted string) error {
 	}
 	system, relation := "Windows", ""
 	if on := l.dirs.fileSystem; on.Kind == disk.FAT {
-		system, relation = on.Name, "; that rule applies because the inbox is on "+on.Name
+		system = on.Name
+		relation = "; that rule applies because the inbox is on " + on.Name
 	}
 	if err := spool.CheckWindowsPath(wanted); err != nil {
 		return fmt.Errorf("%w%s", err, relation)

@@ -183,7 +183,8 @@ func parsePage(page []byte) ([]pageElement, error) {
 	if len(page) < boltHeaderBytes {
 		return nil, errors.New("invalid header")
 	}
-	flags, count := native.Uint16(page[8:]), uint64(native.Uint16(page[10:]))
+	flags := native.Uint16(page[8:])
+	count := uint64(native.Uint16(page[10:]))
 	end := (1 + count) * boltHeaderBytes
 	isTreePage := flags == boltLeafPage || (flags == boltBranchPage && count > 0)
 	if !isTreePage || end > uint64(len(page)) {
@@ -191,7 +192,8 @@ func parsePage(page []byte) ([]pageElement, error) {
 	}
 	elements := make([]pageElement, count)
 	for i := range elements {
-		e, at := &elements[i], uint64(1+i)*boltHeaderBytes
+		e := &elements[i]
+		at := uint64(1+i) * boltHeaderBytes
 		field := func(n uint64) uint64 { return uint64(native.Uint32(page[at+4*n:])) }
 		kind := field(0)
 		offset := field(1)

@@ -167,7 +167,8 @@ func (n *renamer) freeNumber(name string) (int, error) {
 	}
 	low, high := 1, 2
 	for step := 1; taken(high); step *= 2 {
-		low, high = high, high+step
+		low = high
+		high += step
 	}
 	for high-low > 1 {
 		if mid := low + (high-low)/2; taken(mid) {

@@ -16,7 +16,8 @@ func linkInOrder(all []spool.Staging) {
 	var previous *staging
 	for _, one := range all {
 		if s := one.(*staging); s.arrival.InOrder && !s.ended {
-			s.follows, previous = previous, s
+			s.follows = previous
+			previous = s
 		}
 	}
 }
@@ -45,7 +46,8 @@ func restoreOrder(staged []*staging, undone []itemKey) {
 			continue
 		}
 		id := s.row.key.id()
-		s.follows, last[id.Spool] = last[id.Spool], s
+		s.follows = last[id.Spool]
+		last[id.Spool] = s
 		if slices.ContainsFunc(undone, func(k itemKey) bool { return k.id().Spool == id.Spool && k.id().Seq < id.Seq }) {
 			s.follows = &staging{} // a predecessor that is never renamed
 		}

@@ -79,7 +79,8 @@ func (o *owners) resolve(id spool.SpoolID, sender owner, bind bool) string {
 	}
 	sender.node = cmp.Or(sender.node, current.node)
 	if bind && sender != current {
-		o.byID[id], o.pending[id] = sender, sender
+		o.byID[id] = sender
+		o.pending[id] = sender
 	}
 	return sender.name
 }
@@ -120,7 +121,8 @@ func (o *owners) load(l *ledger) error {
 }
 
 func readOwners(tx *bbolt.Tx) map[spool.SpoolID]owner {
-	all, bucket := map[spool.SpoolID]owner{}, tx.Bucket(bucketOwners)
+	all := map[spool.SpoolID]owner{}
+	bucket := tx.Bucket(bucketOwners)
 	if bucket == nil {
 		return all
 	}

@@ -246,7 +246,8 @@ func cutTexts(b []byte, texts ...*string) (rest []byte, ok bool) {
 			return nil, false
 		}
 		n := int(binary.BigEndian.Uint16(b))
-		*s, b = string(b[2:2+n]), b[2+n:]
+		*s = string(b[2 : 2+n])
+		b = b[2+n:]
 	}
 	return b, true
 }

@@ -103,7 +103,8 @@ func (b *backgroundSync) isDue(size int64, direct bool) bool {
 // create performs S1: it creates an empty file in stage/.
 func (s *staging) create() error {
 	in := s.in
-	name, mode := s.row.key.stageName(), stageMode(in.cfg.FileMode)
+	name := s.row.key.stageName()
+	mode := stageMode(in.cfg.FileMode)
 	f, err := in.dirs.stage.Create(name, mode)
 	if errors.Is(err, fs.ErrExist) {
 		// The file remains from an earlier attempt. It is safe to remove: the caller owns the item
@@ -173,7 +174,8 @@ func (s *staging) Write(p []byte) (int, error) {
 // checkLimits returns an error if n more bytes would exceed the announced size. If no size was
 // announced, it checks Config.MaxFileBytes instead, and checks the free space at intervals.
 func (s *staging) checkLimits(n int64) error {
-	size, limit := s.n+n, s.in.cfg.MaxFileBytes
+	size := s.n + n
+	limit := s.in.cfg.MaxFileBytes
 	if err := s.in.dirs.checkSize(size); err != nil {
 		return err
 	}

@@ -129,7 +129,8 @@ func (t *takeover) isFresh(ignores func(path string) (bool, error)) bool {
 			return errors.Is(err, fs.ErrNotExist)
 		}
 		defer func() { _ = dir.Close() }() // it was only read
-		part, prefix = disk.NewTree(dir), name+"/"
+		part = disk.NewTree(dir)
+		prefix = name + "/"
 	}
 	walk, err := part.Walk(nil)
 	if err != nil {
@@ -263,7 +264,8 @@ func (t *takeover) sync(path string, f disk.File) error {
 	if err := f.Sync(); !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	parent, slash := t.tree.Dir, strings.LastIndexByte(path, '/')
+	parent := t.tree.Dir
+	slash := strings.LastIndexByte(path, '/')
 	if slash >= 0 {
 		sub, err := t.tree.OpenDir(path[:slash])
 		if err != nil {

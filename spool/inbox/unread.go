@@ -259,7 +259,8 @@ func (u *unread) recordRemovals(taken, withdrawn int64) {
 func (u *unread) report() Unread {
 	out := Unread{Files: -1, Removed: u.removed.Load(), KeptUp: fromUnix(u.keptUp.Load()), Last: fromUnix(u.last.Load())}
 	if s := u.lastScan.Load(); s != nil {
-		out.Files, out.Oldest = s.files, s.oldest.arrived
+		out.Files = s.files
+		out.Oldest = s.oldest.arrived
 	}
 	if period := u.withdrawing.Load(); period != nil {
 		out.Withdrawing = *period

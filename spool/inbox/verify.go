@@ -152,7 +152,8 @@ func (v *verification) compareAt(at string, c spool.Candidate) (spool.Match, err
 		return spool.MatchNone, v.unlessMissing(c.Name, err)
 	}
 	defer func() { _ = f.Close() }() // it was only read
-	st, tag := f.Opened(), f.Tag()
+	st := f.Opened()
+	tag := f.Tag()
 	if v.in.tags.inLedger {
 		tag, err = v.in.tags.storedTag(at, st)
 	}

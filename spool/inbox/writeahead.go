@@ -87,7 +87,8 @@ func decodeAhead(head, text []byte) (r row, ok bool) {
 	if len(text) != aheadBytes || !bytes.HasPrefix(text, head) {
 		return row{}, false
 	}
-	content, checksum := text[:aheadBytes-crcBytes], text[aheadBytes-crcBytes:]
+	content := text[:aheadBytes-crcBytes]
+	checksum := text[aheadBytes-crcBytes:]
 	if crc32.Checksum(content, crcTable) != binary.BigEndian.Uint32(checksum) {
 		return row{}, false
 	}

@@ -70,7 +70,8 @@ func explainWrapper(err error, causes ...error) (reason, remedy Text) {
 			continue
 		}
 		if before, after, isQuoted := strings.Cut(rest, cause.Error()); isQuoted {
-			reason, rest = reason.append(Part{Words: before}).append(explainCause(cause, &remedy)...), after
+			reason = reason.append(Part{Words: before}).append(explainCause(cause, &remedy)...)
+			rest = after
 		}
 	}
 	return reason.append(Part{Words: rest}), remedy

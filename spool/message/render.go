@@ -25,7 +25,8 @@ type Detail struct {
 
 // MapSteps is [Text.MapSteps] for the reason and the remedy.
 func (d Detail) MapSteps(f func(Command) Command) Detail {
-	d.Reason, d.Remedy = d.Reason.MapSteps(f), d.Remedy.MapSteps(f)
+	d.Reason = d.Reason.MapSteps(f)
+	d.Remedy = d.Remedy.MapSteps(f)
 	return d
 }
 
@@ -70,8 +71,10 @@ func (p Place) Render(d Detail) (reason, remedy string, _ Detail) {
 		d = p.adopt(d)
 	}
 	r := renderer{reader: p, origin: d}
-	d.Reason, d.Remedy = r.resolve(d.Reason), r.resolve(d.Remedy)
-	reason, remedy = r.format(d.Reason), r.format(d.Remedy)
+	d.Reason = r.resolve(d.Reason)
+	d.Remedy = r.resolve(d.Remedy)
+	reason = r.format(d.Reason)
+	remedy = r.format(d.Remedy)
 	if d.Local && !r.isOwn() && remedy != "" && d.Remedy.Steps() == nil {
 		remedy = "on " + d.Node + ": " + remedy
 	}

@@ -48,7 +48,8 @@ func expand(format string, args []any, ofError func(error) Text) (t Text) {
 		if end < 0 {
 			return t
 		}
-		options, verb := rest[:end], rest[end:end+1]
+		options := rest[:end]
+		verb := rest[end : end+1]
 		format = rest[end+1:]
 		if verb == "%" {
 			t = t.append(Part{Words: verb})

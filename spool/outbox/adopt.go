@@ -130,7 +130,8 @@ func (q *Queue) reset() {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.loaded, q.urgent = nil, 0
+	q.loaded = nil
+	q.urgent = 0
 	q.dequeued = map[fileKey]bool{}
 	q.onDisk = diskBacklog{}
 	q.scanned = false

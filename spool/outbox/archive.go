@@ -131,7 +131,8 @@ func (a *archive) replace() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := a.dir
-	a.dir, a.needsCopy = disk.NewTree(d), needsCopy
+	a.dir = disk.NewTree(d)
+	a.needsCopy = needsCopy
 	return was.Close()
 }
 

@@ -161,7 +161,8 @@ func parseArchiveName(at string) Archived {
 	}
 	if _, seq, name, ok := spool.CutFileName(at); ok && strings.Contains(name, "/") {
 		if claimed, ok := claimTime(seq); ok {
-			f.Name, f.version = name, claimed
+			f.Name = name
+			f.version = claimed
 			return f
 		}
 	}
@@ -172,7 +173,8 @@ func parseArchiveName(at string) Archived {
 			// The name was at its limit if one more character would have been cut off.
 			longer := m[1] + "xxxx" + m[4]
 			f.Shortened = len(spool.SuffixedName(longer, m[2])) < len(at)+4
-			f.Name, f.version = name, claimed
+			f.Name = name
+			f.version = claimed
 			return f
 		}
 	}
@@ -233,7 +235,8 @@ func restoreShortened(files []Archived, long []string) {
 			}
 		}
 		if len(found) == 1 {
-			files[i].Name, files[i].Shortened = found[0], false
+			files[i].Name = found[0]
+			files[i].Shortened = false
 		}
 	}
 }

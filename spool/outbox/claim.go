@@ -309,7 +309,8 @@ func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 		body:     body,
 	}
 	if source := f.sourceItem.queue; source != nil && source.kind == deliveryQueue {
-		it.Since, it.AgedFrom = f.sourceItem.Since, f.sourceItem.AgedFrom
+		it.Since = f.sourceItem.Since
+		it.AgedFrom = f.sourceItem.AgedFrom
 	}
 	if fixed && !it.FromVersion1() {
 		it.ID.Seq |= fixedBit
@@ -391,7 +392,8 @@ func (cl *claimer) checkClaims(c *claimBatch) {
 			for i := range f.items {
 				f.items[i] = f.items[i].withStat(f.Stat)
 			}
-			reason, err = intake.Reason{}, nil
+			reason = intake.Reason{}
+			err = nil
 		}
 		if passed := reason == (intake.Reason{}) && err == nil; !passed {
 			if isBack := cl.putBackClaim(f, reason, err); isBack {

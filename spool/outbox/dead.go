@@ -96,7 +96,8 @@ func (q *Queue) DeadLetter(ctx context.Context, items []Item, reasons []Reason) 
 		err := q.dir.Rename(it.fileName(), to.dir.Dir, it.fileName())
 		switch {
 		case err == nil:
-			m.before, m.after = append(m.before, it), append(m.after, it)
+			m.before = append(m.before, it)
+			m.after = append(m.after, it)
 		case errors.Is(err, fs.ErrNotExist):
 			q.forgetVanished(it)
 			errs = append(errs, disk.RemoveIfExists(to.dir, reasonName(it.ID, it.Name)))

@@ -36,7 +36,8 @@ func (c *obstacleCounts) add(queue string, why Reason, size int64, sign int) {
 	if why.Obstacle == "" || (!isKnown && len(c.byKey) >= maxObstacles) {
 		return
 	}
-	o.Queue, o.Path = key.queue, key.path
+	o.Queue = key.queue
+	o.Path = key.path
 	o.Files += sign
 	o.Bytes += int64(sign) * size
 	if sign > 0 {

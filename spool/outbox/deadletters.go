@@ -309,7 +309,8 @@ func (dl *DeadLetters) loadQueue(queue string) error {
 	if err := dq.dir.Sync(); err != nil {
 		return err
 	}
-	files, reasons := map[string]struct{}{}, []string{}
+	files := map[string]struct{}{}
+	reasons := []string{}
 	err = disk.Each(dq.dir, func(e disk.Entry) error {
 		w, isFile := parseEntry(e)
 		switch {

@@ -219,7 +219,8 @@ func (s *digestStore) put(records map[digestID]digestRecord) error {
 		}
 		for id, r := range records {
 			s.raiseHighest(id)
-			name, text := id.name(), r.String()
+			name := id.name()
+			text := r.String()
 			err := d.Symlink(text, name)
 			if errors.Is(err, fs.ErrExist) || disk.IsUnsupported(err) {
 				err = s.replace(d, name, text)

@@ -140,7 +140,8 @@ func (s *idAllocator) runs() []uint64 { return append(slices.Clone(s.earlier), s
 // before reports whether a has waited longer than b. Files of earlier runs come first, regardless
 // of their timestamps.
 func (s *idAllocator) before(a, b fileKey) bool {
-	aIsEarlier, bIsEarlier := a.epoch != s.epoch, b.epoch != s.epoch
+	aIsEarlier := a.epoch != s.epoch
+	bIsEarlier := b.epoch != s.epoch
 	if aIsEarlier != bIsEarlier {
 		return aIsEarlier
 	}
@@ -158,7 +159,8 @@ const maxExtraAge = 365 * 24 * time.Hour
 // the run, measured on the monotonic clock. A file of an earlier run counts from the start of this
 // run if its time is in the future or implausibly old.
 func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
-	age, run := s.now().Sub(spool.TimeOfSeq(seq)), time.Since(s.opened)
+	age := s.now().Sub(spool.TimeOfSeq(seq))
+	run := time.Since(s.opened)
 	limit := s.maxAge + maxExtraAge
 	if s.maxAge == 0 {
 		limit = 10 * maxExtraAge

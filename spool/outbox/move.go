@@ -90,7 +90,8 @@ func (q *Queue) move(ctx context.Context, items []Item, m *move) (moved, left []
 		renamed, err := q.o.mover.renameTo(m, it)
 		switch {
 		case err == nil:
-			m.before, m.after = append(m.before, it), append(m.after, renamed)
+			m.before = append(m.before, it)
+			m.after = append(m.after, renamed)
 		case errors.Is(err, fs.ErrNotExist):
 			q.forgetVanished(it)
 		default:

@@ -133,7 +133,8 @@ func (l *orderLog) startSegment(d disk.Dir) (disk.File, error) {
 	if _, err := f.Write(appendOrderLine(nil, string(runs))); err != nil {
 		return nil, errors.Join(err, f.Close(), d.Remove(name))
 	}
-	l.segment, l.started = name, time.Now()
+	l.segment = name
+	l.started = time.Now()
 	return f, nil
 }
 

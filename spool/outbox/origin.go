@@ -203,7 +203,8 @@ func (s *originStore) save(queues *queueSet) {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
 	s.mu.Lock()
-	isDirty, groups := s.isDirty, slices.Collect(maps.Keys(s.spans))
+	isDirty := s.isDirty
+	groups := slices.Collect(maps.Keys(s.spans))
 	s.isDirty = false
 	s.mu.Unlock()
 	if !isDirty {

@@ -169,7 +169,8 @@ type queueMaker func(name string, d disk.Dir, kind queueKind) *Queue
 
 func newQueue(o *Outbox, name string, d disk.Dir, kind queueKind) *Queue {
 	q := &Queue{o: o, name: name, dir: disk.NewSyncedDir(d), kind: kind, wake: make(chan struct{}, 1), dequeued: map[fileKey]bool{}}
-	q.retained.ids, q.released.ids = &o.ids, &o.ids
+	q.retained.ids = &o.ids
+	q.released.ids = &o.ids
 	q.bound = retainedBound{relay: o.dirs.relay, dirName: retainedName, queue: name, log: o.log}
 	q.movedBound = retainedBound{relay: o.dirs.relay, dirName: movedName, queue: name, log: o.log}
 	q.unsealed = unsealedFiles{
@@ -472,7 +473,8 @@ func (q *Queue) depthLocked() (d Depth, first fileKey, found bool) {
 			d.Shared++
 		}
 		if !found || q.o.ids.before(k, first) {
-			first, found = k, true
+			first = k
+			found = true
 		}
 	}
 	for k, shared := range q.dequeued {

@@ -49,7 +49,8 @@ func (s *queueSet) open(name string, create bool) (*Queue, error) {
 	}
 	q := s.newQueue(name, d, s.kind)
 	if create && s.kind == deliveryQueue { // load has opened all others, so this directory is new and empty
-		q.scanned, q.unsealed.scan = true, nil
+		q.scanned = true
+		q.unsealed.scan = nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

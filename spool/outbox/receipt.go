@@ -152,7 +152,8 @@ func (q *Queue) compareWithReceipt(ctx context.Context, it Item, r *digestRecord
 		return it, err
 	}
 	it = it.withStat(st)
-	it.retained, it.rechecked = true, &sum
+	it.retained = true
+	it.rechecked = &sum
 	return it, nil
 }
 

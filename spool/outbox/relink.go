@@ -219,7 +219,8 @@ func (lc *linkCheck) reportOrphans(d disk.Dir) (orphans int, err error) {
 		_, err := d.Stat(body)
 		if errors.Is(err, fs.ErrNotExist) {
 			orphans++
-			lc.result.orphans.N, lc.result.orphans.Sample = orphans, relayName+"/"+sharedName+"/"+body
+			lc.result.orphans.N = orphans
+			lc.result.orphans.Sample = relayName + "/" + sharedName + "/" + body
 		}
 		return ignoreNotExist(err)
 	})

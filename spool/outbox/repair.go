@@ -75,7 +75,8 @@ func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Ite
 		return q.compareWithReceipt(ctx, it, recorded)
 	}
 	if damage != nil { // the sealer may have replaced the record since the file was modified
-		recorded, err = &digestRecord{sum: damage.Recorded}, nil
+		recorded = &digestRecord{sum: damage.Recorded}
+		err = nil
 	}
 	changed := it.errChanged()
 	if recorded == nil {

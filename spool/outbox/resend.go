@@ -69,7 +69,8 @@ func (rs *resender) resend(ctx context.Context, files []Archived, admit func(int
 		return nil, err
 	}
 	defer func() { _ = records.Close() }() // its entries need not be durable
-	errs, stats := make([]error, len(files)), make([]disk.Stat, len(files))
+	errs = make([]error, len(files))
+	stats := make([]disk.Stat, len(files))
 	// The copies do not use forEachConcurrently, whose goroutines belong to the deliveries.
 	var wg sync.WaitGroup
 	for first := range maxRemovers {
@@ -151,7 +152,8 @@ func (rs *resender) claimCopies(ctx context.Context, files []Archived, stats []d
 	}
 	defer rs.claims.release()
 	var claims []*claim
-	index, stopped := map[*claim]int{}, false
+	index := map[*claim]int{}
+	stopped := false
 	for i, f := range files {
 		if stopped {
 			errs[i] = errBehind

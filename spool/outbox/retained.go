@@ -101,7 +101,8 @@ func (q *Queue) Compare(a, b spool.ID) int {
 // ItemOf returns the item of a retained file. The file stays retained. If Finish cannot remove the item, it
 // becomes an ordinary item of the caller. ItemOf never waits for the disk.
 func (q *Queue) ItemOf(f *RetainedFile) Item {
-	common, since := f.common.Value(), q.o.ids.opened.Add(f.since)
+	common := f.common.Value()
+	since := q.o.ids.opened.Add(f.since)
 	it := Item{
 		ID:             q.IDOf(f),
 		Name:           f.name,
@@ -143,7 +144,8 @@ func (q *Queue) Release(files []*RetainedFile) {
 	// Files that are added oldest first move no other entries.
 	entries = append(entries, q.loaded...)
 	slices.SortFunc(entries, func(a, b queueEntry) int { return q.compare(a, b.fileKey) })
-	q.loaded, q.urgent = nil, 0
+	q.loaded = nil
+	q.urgent = 0
 	for _, w := range entries {
 		q.addLocked(w)
 	}

@@ -66,7 +66,8 @@ func (r *runningHash) offset() int64 {
 // finish reads the part of the file that is not hashed yet, and returns the digest of the whole file. It calls
 // check after every largeFile bytes and at the end, and stops at the first error.
 func (r *runningHash) finish(file io.ReaderAt, check func() error) (spool.Digest, error) {
-	size, checked := r.version.Size, r.offset()
+	size := r.version.Size
+	checked := r.offset()
 	buf := make([]byte, min(size-checked, 128<<10))
 	for offset := checked; offset < size; offset = r.offset() {
 		piece := buf[:min(int64(len(buf)), size-offset)]

@@ -160,13 +160,15 @@ func (q *Queue) loadFound(r *loadScan) {
 	// found.
 	r.found = slices.DeleteFunc(r.found, func(w queueEntry) bool { return !q.isOnDiskLocked(w.fileKey) })
 	if len(q.loaded) == 0 {
-		q.loaded, q.urgent = r.found, countUrgent(r.found...)
+		q.loaded = r.found
+		q.urgent = countUrgent(r.found...)
 	} else {
 		for _, w := range r.found {
 			q.insertLocked(w)
 		}
 	}
-	r.found, r.trimmed = nil, 0
+	r.found = nil
+	r.trimmed = 0
 	r.newest = [2]*fileKey{}
 	r.inMemory = 0
 }

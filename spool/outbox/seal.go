@@ -364,7 +364,8 @@ func mayChangeUnseen(mtime, now time.Time) bool {
 // hashWhile returns the SHA-256 of a file. It calls check after every largeFile bytes and at the
 // end, and stops at the first error.
 func hashWhile(f disk.File, check func() error) (spool.Digest, error) {
-	h, size := sha256.New(), f.Opened().Size
+	h := sha256.New()
+	size := f.Opened().Size
 	buf := make([]byte, min(size+1, 128<<10))
 	for offset := int64(0); ; offset += largeFile {
 		_, err := io.CopyBuffer(h, io.NewSectionReader(f, offset, min(largeFile, size-offset)), buf)

@@ -37,7 +37,8 @@ func (o *Outbox) Stats() Stats {
 	if reason := o.sealing.failure.Load(); reason != nil {
 		s.Fallbacks = append(s.Fallbacks, "some waiting files are not synced or have no recorded digest ("+*reason+"); check the disk and its free space")
 	}
-	s.Dead, s.Versions = o.dead.total(), o.versions.Usage()
+	s.Dead = o.dead.total()
+	s.Versions = o.versions.Usage()
 	for reason, c := range o.adopter.waitingClaims() {
 		s.Waiting[reason] = c
 		s.Claimed += c.N
@@ -72,7 +73,8 @@ func (o *Outbox) Stats() Stats {
 	s.Retained += shared - waiting
 	s.IsCounted = s.IsCounted && known
 	s.Turnover = o.turnover.snapshot(s.Claimed + s.Retained)
-	s.Finished, s.FinishedBytes = finished.Finished, finished.FinishedBytes
+	s.Finished = finished.Finished
+	s.FinishedBytes = finished.FinishedBytes
 	return s
 }
 

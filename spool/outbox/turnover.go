@@ -85,7 +85,8 @@ func (t *turnover) subtract(size int64) {
 func (t *turnover) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.files, t.bytes = 0, 0
+	t.files = 0
+	t.bytes = 0
 	t.partial = 0
 }
 

@@ -125,7 +125,8 @@ func (u *unpacker) putBack(q *Queue, it Item) error {
 		dirIsFile := errors.Is(err, spool.ErrUnsafe)
 		pathTooLong := errors.Is(err, spool.ErrName) && own != path.Base(own) // with the number in its name
 		if dirIsFile || pathTooLong {                                         // use the top directory
-			own, n = path.Base(own), 0
+			own = path.Base(own)
+			n = 0
 			continue
 		}
 		if errors.Is(err, fs.ErrExist) {

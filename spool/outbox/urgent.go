@@ -33,7 +33,8 @@ func (q *Queue) DequeueUrgent(ctx context.Context, n int) ([]Item, error) {
 // caller must hold scanMu.
 func (q *Queue) scanForUrgent(ctx context.Context) (found bool, err error) {
 	q.mu.Lock()
-	waiting, normal := q.onDisk.urgent, len(q.loaded)-q.urgent
+	waiting := q.onDisk.urgent
+	normal := len(q.loaded) - q.urgent
 	q.mu.Unlock()
 	if waiting == 0 {
 		return false, nil

@@ -99,7 +99,8 @@ func (w *writers) isDone(h *busyFile) bool {
 	now := time.Now()
 	busy, err := f.Writer()
 	if busy || h.lastActive.IsZero() || h.checkUnchanged(st) != nil {
-		h.Item, h.lastActive = h.withStat(st), now
+		h.Item = h.withStat(st)
+		h.lastActive = now
 		return false
 	}
 	need := w.grace

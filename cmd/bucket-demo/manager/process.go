@@ -155,13 +155,15 @@ func (p *process) superviseLoop(ctx context.Context) {
 // sends SIGTERM when ctx is canceled. restarts is the new value of Process.Restarts.
 func (p *process) run(ctx context.Context, restarts int) string {
 	p.log.beginRun()
-	stdout, stderr := &lineWriter{log: p.log, stream: "stdout"}, &lineWriter{log: p.log, stream: "stderr"}
+	stdout := &lineWriter{log: p.log, stream: "stdout"}
+	stderr := &lineWriter{log: p.log, stream: "stderr"}
 	defer stdout.flush()
 	defer stderr.flush()
 	cmd := exec.CommandContext(ctx, p.spec.Command[0], p.spec.Command[1:]...)
 	cmd.Dir = p.spec.Dir
 	cmd.Env = append(os.Environ(), p.spec.Env...)
-	cmd.Stdout, cmd.Stderr = stdout, stderr
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
 	cmd.SysProcAttr = ownGroup()
 	cmd.WaitDelay = p.stopTimeout // also limits the wait for children that keep the output open
 	cmd.Cancel = func() error {

@@ -70,7 +70,8 @@ func (p *Points) add(r Report, now time.Time) bool {
 func (p *Points) message() ([]byte, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, silent := time.Now(), -1.0
+	now := time.Now()
+	silent := -1.0
 	if !p.last.IsZero() {
 		silent = now.Sub(p.last).Seconds()
 	}

@@ -112,8 +112,10 @@ func (r *Relay) Survey(ctx context.Context) []nodepage.NodeReport {
 	var reports []nodepage.NodeReport
 	for i, result := range results {
 		node := &r.nodes[i]
-		node.Name, node.id = cmp.Or(result.report.Name, node.Name), cmp.Or(result.report.NodeID, node.id)
-		result.report.Name, result.report.NodeID = node.Name, node.id
+		node.Name = cmp.Or(result.report.Name, node.Name)
+		node.id = cmp.Or(result.report.NodeID, node.id)
+		result.report.Name = node.Name
+		result.report.NodeID = node.id
 		reports = append(reports, result.report)
 		if result.report.Error == "" && (!hasTable || result.table.Index > r.table.Index) {
 			r.table = result.table

@@ -40,7 +40,8 @@ func Handlers(n Network, static bool) admin.Handlers {
 	e := endpoints{n}
 	handlers := admin.Handlers{"GET " + pathClusters: e.clusters}
 	if !static {
-		handlers["GET "+pathRegister], handlers["GET "+pathRemove] = e.register, e.unregister
+		handlers["GET "+pathRegister] = e.register
+		handlers["GET "+pathRemove] = e.unregister
 	}
 	return handlers
 }

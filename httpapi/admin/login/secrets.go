@@ -57,7 +57,8 @@ type logins struct {
 func (l *logins) newLink(g grant, token string) (code string, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now, count := time.Now(), 0
+	now := time.Now()
+	count := 0
 	maps.DeleteFunc(l.secrets, func(_ secretID, one *login) bool { return !now.Before(one.expires) })
 	for id, one := range l.secrets {
 		if id.kind != cookieSecret && one.token == token {

@@ -61,7 +61,8 @@ func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
 			return err
 		}
 	}
-	link, authorization := httpapi.LoginLink{}, r.Header.Get("Authorization")
+	link := httpapi.LoginLink{}
+	authorization := r.Header.Get("Authorization")
 	if s.publicAddress != nil {
 		link.Address = s.publicAddress()
 	}
@@ -72,7 +73,8 @@ func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
 		if !ok {
 			return httpapi.Problemf(httpapi.ErrConflict, "this token already has %d login links and sessions on the node; wait until some expire, or use another token", maxLogins)
 		}
-		link.Code, link.ValidS = code, linkLifetime.Seconds()
+		link.Code = code
+		link.ValidS = linkLifetime.Seconds()
 		r.ChangeLog().Info("login link created", "token", r.Caller().Token, "invite", mayInvite)
 	}
 	return admin.WriteJSON(w, link)

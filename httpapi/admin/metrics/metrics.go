@@ -123,7 +123,8 @@ func (s scrape) status(st httpapi.Status) {
 
 // problems counts the entries without the names of their subjects, so that a large fleet adds few series.
 func (s scrape) problems(list []httpapi.ListedProblem) {
-	counts, oldest := map[[3]string]int{}, map[[3]string]*time.Time{}
+	counts := map[[3]string]int{}
+	oldest := map[[3]string]*time.Time{}
 	for _, p := range list {
 		labels := [3]string{string(p.Severity), p.Kind, string(p.Code)}
 		counts[labels]++

@@ -79,7 +79,8 @@ func (p *poll) recordReport() (wantsReport bool, err error) {
 	}
 	if p.site == "" || c.Serial == "" {
 		if p.site != "" && !c.Clock.IsZero() { // a site sends no report while its certificate seems to have expired
-			c.Caller, c.Every = r.Caller(), p.wait
+			c.Caller = r.Caller()
+			c.Every = p.wait
 			p.server.cfg.RecordContact(c)
 		}
 		return false, nil

@@ -19,7 +19,8 @@ type grantList struct {
 func (l *grantList) add(g fsm.Grant) {
 	if n := len(l.grants); n == 0 || l.grants[n-1].Token != g.Token {
 		raw, _ := json.Marshal(g) // strings and numbers always encode
-		l.grants, l.sum = append(l.grants, g), digestOf(l.sum[:], raw)
+		l.grants = append(l.grants, g)
+		l.sum = digestOf(l.sum[:], raw)
 	}
 }
 

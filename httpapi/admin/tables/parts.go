@@ -32,7 +32,8 @@ func (s *Server) showsBacklog(r *admin.Request) bool {
 
 func (s *Server) collector(w http.ResponseWriter, r *admin.Request) error {
 	table := s.withNames(r, s.cfg.Network.Clusters())
-	cluster, id := r.PathValue("name"), r.PathValue("id")
+	cluster := r.PathValue("name")
+	id := r.PathValue("id")
 	c, listed := table.NamedCollector(id)
 	if !listed || c.Cluster != cluster {
 		return message.Errorf("%w: there is no collector %.100q in cluster %.100q; %s lists the collectors", httpapi.ErrNotFound, id, cluster, message.Run("collectors"))

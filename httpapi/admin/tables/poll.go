@@ -109,7 +109,8 @@ func (p *poll) refresh(maxAge time.Duration) error {
 	if err != nil {
 		return err
 	}
-	p.scope, p.current = sc, recent[0].viewOf(sc)
+	p.scope = sc
+	p.current = recent[0].viewOf(sc)
 	if p.site == "" || p.tag == "" {
 		return nil
 	}
@@ -184,7 +185,8 @@ func (p *poll) skipUnrelatedChange() bool {
 	if next.tag != p.tag {
 		return false
 	}
-	p.current, p.base = next, &next
+	p.current = next
+	p.base = &next
 	return true
 }
 

@@ -86,7 +86,8 @@ func newSnapshot(table httpapi.Clusters, grants *grantIndex, changed <-chan stru
 		encoded:    sync.OnceValues(func() (*admin.Encoded, error) { return admin.Encode(table) }),
 	}
 	head := table
-	head.Index, head.Clusters = 0, nil
+	head.Index = 0
+	head.Clusters = nil
 	raw, err := json.Marshal(head)
 	if err != nil {
 		return nil, err

@@ -45,7 +45,8 @@ func scopeOf(r *admin.Request, site string, table httpapi.Clusters) (scope, erro
 	if site == "" {
 		visible, err := r.Visible(table)
 		for name := range visible.Clusters {
-			sc.complete[name], sc.sends[name] = true, r.Authorize(httpapi.RightDeliver, name) == nil
+			sc.complete[name] = true
+			sc.sends[name] = r.Authorize(httpapi.RightDeliver, name) == nil
 		}
 		return sc, err
 	}
@@ -70,9 +71,11 @@ type view struct {
 // viewOf returns a caller's view. Where a site may only collect, the view omits the collectors of other
 // nodes once the site has its own. Until then the site needs them to resolve conflicts.
 func (s *snapshot) viewOf(sc scope) view {
-	v, sum := view{of: s, table: s.Clusters, isWhole: sc.all}, s.whole
+	v := view{of: s, table: s.Clusters, isWhole: sc.all}
+	sum := s.whole
 	if !sc.all {
-		v.table.Clusters, sum = map[string]httpapi.Cluster{}, s.head
+		v.table.Clusters = map[string]httpapi.Cluster{}
+		sum = s.head
 	}
 	for _, name := range slices.Sorted(maps.Keys(sc.complete)) {
 		cluster, exists := s.Clusters.Clusters[name]
@@ -86,7 +89,8 @@ func (s *snapshot) viewOf(sc scope) view {
 			cluster.Partial = true
 			next = digestOf(next[:], []byte("partial"))
 		}
-		v.table.Clusters[name], sum = cluster, digestOf(sum[:], next[:])
+		v.table.Clusters[name] = cluster
+		sum = digestOf(sum[:], next[:])
 	}
 	if s.named != nil && (sc.sendsAll || len(sc.sends) > 0) {
 		sum = v.addNames(sc, sum)
@@ -100,7 +104,8 @@ func (s *snapshot) viewOf(sc scope) view {
 	// a new index only from a complete table.
 	prefix := httpapi.SiteTagPrefix
 	if sc.site == "" {
-		prefix, sum = "", digestOf(sum[:], strconv.AppendUint(nil, s.Index, 10))
+		prefix = ""
+		sum = digestOf(sum[:], strconv.AppendUint(nil, s.Index, 10))
 	}
 	v.tag = prefix + base64.RawURLEncoding.EncodeToString(sum[:9])
 	return v
@@ -109,12 +114,14 @@ func (s *snapshot) viewOf(sc scope) view {
 // addNames names the nodes in the clusters that a caller may send to, and extends the view's digest.
 func (v *view) addNames(sc scope, sum digest) digest {
 	if sc.sendsAll {
-		v.table.Clusters, v.isWhole = maps.Clone(v.table.Clusters), false
+		v.table.Clusters = maps.Clone(v.table.Clusters)
+		v.isWhole = false
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.table.Clusters)) {
 		if sc.sendsAll || sc.sends[name] {
 			named := v.of.named()[name]
-			v.table.Clusters[name], sum = named.Cluster, digestOf(sum[:], named.names[:])
+			v.table.Clusters[name] = named.Cluster
+			sum = digestOf(sum[:], named.names[:])
 		}
 	}
 	return sum

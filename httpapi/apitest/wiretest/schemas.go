@@ -204,7 +204,8 @@ var (
 func (g generator) description(typeName, field string) string {
 	key, subject := typeName, typeName
 	if field != "" {
-		key, subject = typeName+"."+field, field
+		key = typeName + "." + field
+		subject = field
 	}
 	text, _, _ := strings.Cut(g.comments[key], "\n\n")
 	text = strings.Join(strings.Fields(text), " ")

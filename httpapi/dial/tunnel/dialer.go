@@ -66,7 +66,8 @@ func (t *Dialer) Dial(ctx context.Context, d dial.Dialer, address string) (net.C
 		}
 	}
 	preferred, _ := t.preferred.Load().(string)
-	failure, first := &gatewayError{}, max(0, slices.Index(servers, preferred))
+	failure := &gatewayError{}
+	first := max(0, slices.Index(servers, preferred))
 	for i := range servers {
 		at := (first + i) % len(servers)
 		server := hostPortOf(servers[at])
@@ -128,7 +129,9 @@ type gatewayError struct {
 func (e *gatewayError) add(server string, err error) {
 	cause := fmt.Sprintf("gateway %s: %s", server, describe(err))
 	if p, rejected := errors.AsType[*httpapi.Problem](err); rejected {
-		e.rejection, cause = p, describe(err) // every gateway gives the same reason
+		// every gateway gives the same reason
+		e.rejection = p
+		cause = describe(err)
 	} else if errors.Is(err, ErrOldServer) && e.rejection == nil {
 		e.rejection = err
 	}

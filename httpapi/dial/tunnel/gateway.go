@@ -166,7 +166,8 @@ func (g *Gateway) Connect(w http.ResponseWriter, r *http.Request) {
 // may send to every cluster learns whether an address is in the table.
 func (g *Gateway) authorize(r *http.Request) (destination, error) {
 	to, err := g.resolve(r.PathValue("address"))
-	right, cluster := httpapi.RightDeliver, string(to.collector.Cluster)
+	right := httpapi.RightDeliver
+	cluster := string(to.collector.Cluster)
 	if to.isAdmin() {
 		right = httpapi.RightMember
 	}
@@ -203,7 +204,8 @@ func (g *Gateway) admit(r *http.Request, b *budget) (done func(), err error) {
 // closeWhenOver calls end when the gateway closes or the certificate of the request expires, unless
 // stop is called first.
 func (g *Gateway) closeWhenOver(r *http.Request, end func()) (stop func()) {
-	ctx, cancel := g.life, context.CancelFunc(func() {})
+	ctx := g.life
+	cancel := context.CancelFunc(func() {})
 	if certs := r.TLS.PeerCertificates; len(certs) > 0 {
 		ctx, cancel = context.WithDeadline(ctx, certs[0].NotAfter)
 	}

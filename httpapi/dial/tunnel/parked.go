@@ -152,7 +152,8 @@ func (l *lot) add(p *parked) {
 			l.sites = map[string]*bay{}
 		}
 		b = &bay{changed: make(chan struct{}), elsewhere: make(chan string)}
-		l.sites[p.node], l.version = b, 0
+		l.sites[p.node] = b
+		l.version = 0
 	}
 	b.conns = append(b.conns, p)
 	if len(b.conns) > maxParkedPerSite {

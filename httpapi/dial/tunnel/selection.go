@@ -68,7 +68,8 @@ func (s *Site) setLinks(servers []string) []*gatewayLink {
 // start parks connections until ctx ends or the link is retired. Connections in use end only with ctx.
 func (l *gatewayLink) start(ctx context.Context) {
 	parking, retire := context.WithCancel(ctx)
-	l.life, l.retire = ctx, retire
+	l.life = ctx
+	l.retire = retire
 	l.site.running.Go(func() { l.keepLoop(parking) })
 }
 

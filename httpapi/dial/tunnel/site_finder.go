@@ -41,7 +41,8 @@ type listing struct {
 // search calls try with each member that lists the site, until try returns true. It first uses the
 // known lists, and then fetches the lists that are old.
 func (f *siteFinder) search(members []string, node string, try func(member string) bool) {
-	listings, tried := f.listingsOf(members), map[string]bool{}
+	listings := f.listingsOf(members)
+	tried := map[string]bool{}
 	succeeds := func(member string) bool {
 		if tried[member] || !listings[member].has(node) {
 			return false
@@ -101,7 +102,8 @@ func (l *listing) refresh(maxAge time.Duration) {
 	l.fetching.Lock()
 	defer l.fetching.Unlock()
 	l.mu.Lock()
-	version, fresh := l.known.Version, time.Since(l.fetchedAt) < maxAge
+	version := l.known.Version
+	fresh := time.Since(l.fetchedAt) < maxAge
 	l.mu.Unlock()
 	if fresh {
 		return

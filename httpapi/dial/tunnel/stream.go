@@ -96,7 +96,8 @@ type relay struct {
 // plain request by its source address, which is the gateway's.
 func serve(caller, target net.Conn) {
 	r := &relay{caller: caller, target: target}
-	r.silence, r.progress = time.AfterFunc(maxSilence, r.close), time.AfterFunc(maxSilence, r.report)
+	r.silence = time.AfterFunc(maxSilence, r.close)
+	r.progress = time.AfterFunc(maxSilence, r.report)
 	if timing := dial.Of(target); timing != nil {
 		if next, ok := timing.Conn.(*stream); ok {
 			next.onProgress = r.recordProgress

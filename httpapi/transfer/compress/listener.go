@@ -78,9 +78,11 @@ func (c *serverConn) Read(p []byte) (int, error) {
 		}
 		c.start = append(c.start, p[:n]...)
 		if rest, ok := bytes.CutPrefix(c.start, []byte(preface)); ok {
-			c.r, c.start = c.negotiate(rest), nil
+			c.r = c.negotiate(rest)
+			c.start = nil
 		} else if !strings.HasPrefix(preface, string(c.start)) {
-			c.r, c.start = io.MultiReader(bytes.NewReader(c.start), c.Conn), nil
+			c.r = io.MultiReader(bytes.NewReader(c.start), c.Conn)
+			c.start = nil
 		}
 	}
 	if len(p) == 0 {

@@ -84,7 +84,8 @@ func (p *Peer) RecordSlow() {
 func (p *Peer) recordAccepted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.failures, p.declined = 0, false
+	p.failures = 0
+	p.declined = false
 }
 
 func (p *Peer) recordDeclined(reason string) {

@@ -134,7 +134,8 @@ func (r *frameReader) readHeader() error {
 	r.left = n
 	r.size = size
 	if kind == kindInsert {
-		r.insertAt, r.left = n, 0
+		r.insertAt = n
+		r.left = 0
 	}
 	return nil
 }

@@ -52,7 +52,8 @@ func (w *frameWriter) Write(p []byte) (sent int, err error) {
 	buf := frameBuffers.Get().(*[]byte)
 	w.out = append((*buf)[:0], w.out...)
 	defer func() {
-		*buf, w.out = w.out, append([]byte(nil), w.out...)
+		*buf = w.out
+		w.out = append([]byte(nil), w.out...)
 		frameBuffers.Put(buf)
 	}()
 	for w.err == nil && sent < len(p) {

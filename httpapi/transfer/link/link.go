@@ -98,7 +98,8 @@ func EndpointOf(network string, c fsm.Collector) Endpoint {
 	if c.External {
 		e.Node = cmp.Or(c.Node, NoNode)
 	} else if network != "" {
-		e.Network, e.Collector = network, string(c.ID)
+		e.Network = network
+		e.Collector = string(c.ID)
 	}
 	return e
 }

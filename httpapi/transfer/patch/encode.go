@@ -17,7 +17,8 @@ import (
 // It returns ErrNoGain unless the patch saves a tenth of the target, with and without compression. It returns
 // ErrBase if the base is unreadable or lacks its digest. After any error, the caller discards the output.
 func Encode(ctx context.Context, w io.Writer, base, target File) error {
-	digest, secret := sha256.New(), newSecretHash(base.Digest, target.Digest)
+	digest := sha256.New()
+	secret := newSecretHash(base.Digest, target.Digest)
 	m := &matcher{base: newWindow(ctx, base), target: newWindow(ctx, target)}
 	m.index = newIndex(m.base, io.MultiWriter(digest, secret))
 	switch {
@@ -81,7 +82,8 @@ func (s *sampler) Write(p []byte) (int, error) {
 			for i := range maxSamples / 2 {
 				s.pieces[i] = s.pieces[2*i]
 			}
-			s.pieces, s.every = s.pieces[:maxSamples/2], s.writes/(maxSamples/2)
+			s.pieces = s.pieces[:maxSamples/2]
+			s.every = s.writes / (maxSamples / 2)
 		}
 		s.pieces = append(s.pieces, append([]byte(nil), p...))
 	}

@@ -95,7 +95,8 @@ func (r *Reader) nextInstruction() error {
 	if width <= 0 || n == 0 || n > r.target.Size-r.offset {
 		return ErrMalformed
 	}
-	r.instructions, r.copying = r.instructions[width:], code&1 == 1
+	r.instructions = r.instructions[width:]
+	r.copying = code&1 == 1
 	if r.copying {
 		step, width := binary.Varint(r.instructions)
 		if width <= 0 || step < -r.from || step > r.base.Size-r.from-n {

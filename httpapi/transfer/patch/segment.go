@@ -52,7 +52,8 @@ func (s signer) sum(message []byte) []byte {
 
 // parseHeader returns the fields of a segment's header.
 func parseHeader(header []byte) (start int64, length int, err error) {
-	start, length = int64(binary.BigEndian.Uint64(header)), int(binary.BigEndian.Uint16(header[8:]))
+	start = int64(binary.BigEndian.Uint64(header))
+	length = int(binary.BigEndian.Uint16(header[8:]))
 	if start < 0 || length == 0 || length > maxInstructionBytes {
 		return 0, 0, ErrMalformed
 	}

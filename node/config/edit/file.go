@@ -35,7 +35,8 @@ func Parse(text string) (*File, error) {
 	}
 	f := &File{newline: "\n"}
 	if rest, ok := strings.CutPrefix(text, "\ufeff"); ok {
-		f.bom, text = "\ufeff", rest
+		f.bom = "\ufeff"
+		text = rest
 	}
 	if strings.Contains(text, "\r\n") {
 		f.newline = "\r\n"
@@ -78,9 +79,11 @@ func (f *File) Set(list string, index int, setting Setting) error {
 		if outer, inner, isNested := strings.Cut(setting.Name, "."); isNested {
 			setting.Name = inner
 			if nested, ok := entry[outer].(map[string]any); ok {
-				node, entry = find(node, outer).Value.(*ast.MappingNode), nested
+				node = find(node, outer).Value.(*ast.MappingNode)
+				entry = nested
 			} else {
-				setting, value = Setting{outer, "{ " + setting.String() + " }"}, map[string]any{inner: value}
+				setting = Setting{outer, "{ " + setting.String() + " }"}
+				value = map[string]any{inner: value}
 			}
 		}
 		entry[setting.Name] = value

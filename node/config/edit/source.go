@@ -46,7 +46,8 @@ var doubleQuoted = regexp.MustCompile(`(?s)"(\\.|[^"\\])*"`)
 func (s source) locateTokens() error {
 	at := 0
 	for _, t := range s.tokens {
-		words, start := strings.Fields(t.Origin), at
+		words := strings.Fields(t.Origin)
+		start := at
 		if t.Type == token.DoubleQuoteType {
 			words = []string{doubleQuoted.FindString(s.text[at:])}
 		}

@@ -47,7 +47,8 @@ func (f *File) entries(list string) ([]any, error) {
 
 func (f *File) unset(list string, index int, name string) error {
 	return f.change(list, func(s source, entries []any) (string, []any) {
-		node, entry := s.list(list).Values[index].(*ast.MappingNode), entries[index].(map[string]any)
+		node := s.list(list).Values[index].(*ast.MappingNode)
+		entry := entries[index].(map[string]any)
 		outer, inner, isNested := strings.Cut(name, ".")
 		if nested, ok := entry[outer].(map[string]any); ok && isNested {
 			node = find(node, outer).Value.(*ast.MappingNode)

@@ -14,7 +14,8 @@ import (
 // On Windows it warns about a token that other users can read. Elsewhere the loader rejects such a file.
 // The result includes [Check.ChildFileSystems].
 func (c Check) Risks() config.Problems {
-	ps, token := c.risks(mount.ListAttached()), c.Config.Security.TokenFile
+	ps := c.risks(mount.ListAttached())
+	token := c.Config.Security.TokenFile
 	if isOpen, _ := service.UsersCanRead(token); isOpen && token != "" && service.IsBuiltIn { // the loader reports an error
 		ps.Add(c.Config.At("network.token_file"), message.Of("remove their access with icacls"), "other users of this machine can read %s", token)
 	}

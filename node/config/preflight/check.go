@@ -111,12 +111,14 @@ func (c Check) accessProblems() (_ config.Problems, usable map[string]bool) {
 		}
 	}
 	if c.User == nil {
-		a.user, a.subject = userdb.OwnName(), "this user"
+		a.user = userdb.OwnName()
+		a.subject = "this user"
 		a.chownRemedy = OtherUserRemedy(c.Config, os.Geteuid())
 		a.checkDirs("if the node runs as another user, check with --user")
 		return a.problems, a.usable
 	}
-	a.user, a.subject = c.User.Name, "user "+c.User.Name
+	a.user = c.User.Name
+	a.subject = "user " + c.User.Name
 	a.chownRemedy = OtherUserRemedy(c.Config, c.User.UID)
 	if err := c.asUser(func() {
 		a.checkDirs("under systemd, you can instead add the user to a group with SupplementaryGroups")

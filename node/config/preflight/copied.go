@@ -30,7 +30,8 @@ func (a *access) checkCopied(u config.Directory) {
 		a.problems.AddSandboxed(u, "hidden by")
 		return
 	}
-	top, path := a.throughMount(unit, u.Path), u.Path
+	top := a.throughMount(unit, u.Path)
+	path := u.Path
 	dir, err := os.Open(top + string(filepath.Separator) + ".")
 	if err == nil {
 		_ = dir.Close() // it was not read

@@ -23,7 +23,8 @@ func LastUser(c config.Config) *userdb.User {
 // OtherUserRemedy returns the remedy for the owner of the data directory after another user, usually root, has run the
 // node. It returns "" if no other user has, or if uid is not that owner.
 func OtherUserRemedy(c config.Config, uid int) string {
-	owner, last := perm.OwnerOf(c.DataDir), LastUser(c)
+	owner := perm.OwnerOf(c.DataDir)
+	last := LastUser(c)
 	if last == nil || owner.UID != uid || last.UID == uid {
 		return ""
 	}

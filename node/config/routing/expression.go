@@ -90,7 +90,8 @@ func compileExpression(text string) (_ *expression, err error) {
 func (e *expression) eval(f FileFacts) (clusters []fsm.ClusterName, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			clusters, err = nil, fmt.Errorf("%v", r)
+			clusters = nil
+			err = fmt.Errorf("%v", r)
 		}
 	}()
 	value, err := expr.Run(e.program, exprFacts{

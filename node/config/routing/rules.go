@@ -173,7 +173,8 @@ func (e *expression) route(f FileFacts) Decision {
 	case err != nil:
 		d.Reason = "the expression failed: " + err.Error()
 	case len(clusters) == 0:
-		d.Reason, d.Intended = "the expression returns no cluster", true
+		d.Reason = "the expression returns no cluster"
+		d.Intended = true
 	}
 	d.Clusters = clusters
 	return d

@@ -61,7 +61,8 @@ func parseEntry(text string) (ws []window, err error) {
 		fields = fields[1:]
 	}
 	if len(fields) > 0 && startsWithDigit(fields[0]) {
-		times, fields = fields[0], fields[1:]
+		times = fields[0]
+		fields = fields[1:]
 	}
 	if len(fields) > 1 {
 		return nil, errors.New("too many parts: the order is weekdays, times, time zone, and commas separate several weekdays or times")

@@ -38,7 +38,8 @@ func (w window) periods(from, to time.Time) (all []Period) {
 		case day == lastDay:
 			all[len(all)-1].Closes = next
 		default:
-			all, lastDay = append(all, Period{at, next}), day
+			all = append(all, Period{at, next})
+			lastDay = day
 		}
 		at = next
 	}

@@ -112,7 +112,8 @@ func (ws Windows) nextBoundary(t time.Time) (first time.Time) {
 
 func (w window) isOpen(t time.Time) bool {
 	t = t.In(w.zone)
-	minute, today := t.Hour()*60+t.Minute(), t.Weekday()
+	minute := t.Hour()*60 + t.Minute()
+	today := t.Weekday()
 	if w.opens < w.closes {
 		return w.days.has(today) && minute >= w.opens && minute < w.closes
 	}

@@ -30,7 +30,8 @@ func (l *Letters) list(ctx context.Context, f httpapi.DeadFilter, after string, 
 	if f.IDs == nil && f.Before.IsZero() && cmp.Or(f.Collector, f.Cluster, f.Code, f.Name) == "" {
 		return l.listAll(ctx, f.Spool, page)
 	}
-	mayMatch, matches := selectorOf(f), f.Matcher()
+	mayMatch := selectorOf(f)
+	matches := f.Matcher()
 	selects := func(e outbox.DeadEntry) bool {
 		return mayMatch(e) && (page.after == nil || page.covers(e.ID)) // the first page counts all matches
 	}
@@ -65,7 +66,8 @@ func (l *Letters) listAll(ctx context.Context, spoolName string, page pageBuilde
 	entries = firstEntries(entries, len(entries))
 	if len(entries) > page.limit { // dead letters were added between the passes
 		entries = entries[:page.limit]
-		list.More, list.Next = true, entries[page.limit-1].id.String()
+		list.More = true
+		list.Next = entries[page.limit-1].id.String()
 	}
 	list.Dead = filesOf(entries)
 	return list, err
@@ -102,14 +104,16 @@ func (p *pageBuilder) add(e entry) {
 // list sorts the entries and returns the page.
 func (p *pageBuilder) list() httpapi.DeadList {
 	p.entries = firstEntries(p.entries, p.limit+1)
-	list, size := httpapi.DeadList{Total: p.total}, min(len(p.entries), p.limit)
+	list := httpapi.DeadList{Total: p.total}
+	size := min(len(p.entries), p.limit)
 	if size > 0 && size < len(p.entries) {
 		// A file that is a dead letter in several queues has several entries with the same id. The
 		// next page starts after an id, so a page break among those entries would skip some. They
 		// all move to the next page, unless that would leave this page empty.
 		next := p.entries[size].id
 		size = cmp.Or(slices.IndexFunc(p.entries, func(e entry) bool { return e.id == next }), size)
-		list.More, list.Next = true, p.entries[size-1].id.String()
+		list.More = true
+		list.Next = p.entries[size-1].id.String()
 	}
 	list.Dead = filesOf(p.entries[:size])
 	return list

@@ -48,7 +48,8 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 		names := view.Names()
 		for i := range list.Dead {
 			d := &list.Dead[i]
-			d.CollectorName, d.Reason = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector)), view.Stored(d.Reason)
+			d.CollectorName = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector))
+			d.Reason = view.Stored(d.Reason)
 			d.Note = view.Stored(d.Note)
 			if d.Cluster == "" && d.Collector == "" { // in an inbox, which has the id of its collector
 				d.CollectorName = names.Name(d.Spool)

@@ -48,7 +48,8 @@ func BaseNamePattern(name string) (pattern string, ok bool) {
 	}
 	// A text without wildcards is a name, so the last character becomes a set. The rest still speeds up the search.
 	_, size := utf8.DecodeLastRuneInString(name)
-	start, last := name[:len(name)-size], name[len(name)-size:]
+	start := name[:len(name)-size]
+	last := name[len(name)-size:]
 	pattern = strings.NewReplacer(`\`, `\\`, "[", `\[`, "{", `\{`).Replace(start) + `[\` + last + "]"
 	_, err := spool.ParsePattern(pattern)
 	return pattern, err == nil

@@ -154,7 +154,8 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 		PossibleDuplicate: e.PossibleDuplicate,
 	}
 	step.Retained = e.Retained && e.Kind == history.Delivered
-	step.SavedBytes, step.Superseded = e.Saved, e.Superseded
+	step.SavedBytes = e.Saved
+	step.Superseded = e.Superseded
 	step.Winner = e.Winner
 	step.TakenOver = e.TakenOver
 	step.Repeated = e.Repeated

@@ -57,9 +57,11 @@ func count(out *httpapi.TraceSummary, s *Search) {
 		case httpapi.StepDelivered:
 			out.Delivered++
 		case httpapi.StepProcessed:
-			out.Delivered, out.Processed = out.Delivered+1, out.Processed+1
+			out.Delivered++
+			out.Processed++
 		case httpapi.StepRetained, httpapi.StepFailed, httpapi.StepDiscarded:
-			out.Delivered, out.Unprocessed = out.Delivered+1, append(out.Unprocessed, r)
+			out.Delivered++
+			out.Unprocessed = append(out.Unprocessed, r)
 		default:
 			out.Missing = append(out.Missing, r)
 		}
@@ -76,7 +78,8 @@ type recipients map[history.Entry]httpapi.Recipient
 // recipientsOf returns the states of a file, which it follows to stand-ins and through recorded moves. Its current
 // location overrides its events, unless they are final.
 func recipientsOf(id string, s *Search) recipients {
-	all, isFile := recipients{}, map[history.Claim]bool{history.ClaimOf(id): true}
+	all := recipients{}
+	isFile := map[history.Claim]bool{history.ClaimOf(id): true}
 	for _, e := range s.Events {
 		if entry := e.Entry(); isFile[entry.Claim] {
 			all.addEvent(entry, e)

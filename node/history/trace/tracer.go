@@ -81,7 +81,8 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 	s.addEvents()
 	SortSteps(s.steps)
 	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), More: found.More, ContinueBefore: Time(found.Continue)}
-	self.Missed, self.Gap = history.DroppedEvents(found.Gaps), describeGaps(found.Gaps)
+	self.Missed = history.DroppedEvents(found.Gaps)
+	self.Gap = describeGaps(found.Gaps)
 	_, self.Pattern = s.Wanted.Pattern()
 	if err := errors.Join(errs...); errors.Is(err, context.DeadlineExceeded) {
 		self.Error = "the search timed out because the node is busy or holds too many files; the trace may be incomplete"

@@ -37,7 +37,8 @@ func (v View) withStoredReason(c spool.Condition) spool.Condition {
 // nameRetained names the collectors in the description of retained files.
 func (v View) nameRetained(r *httpapi.Retained) {
 	if v.source.name != "" {
-		r.Remedy, r.StandIns = v.withNames(r.Remedy), v.withNames(r.StandIns)
+		r.Remedy = v.withNames(r.Remedy)
+		r.StandIns = v.withNames(r.StandIns)
 	}
 }
 
@@ -59,14 +60,16 @@ func (v View) nameMention(mention string, inCommand bool) string {
 	names := v.Names()
 	cluster, id := m[2], m[4]
 	announcement := m[3]
-	before, after := m[1]+announcement, m[5]
+	before := m[1] + announcement
+	after := m[5]
 	isLabel := announcement != "" && after == ":"
 	if isOwn := announcement == "inbox " || isLabel; isOwn && !v.owns(id) {
 		return mention
 	}
 	var colon string
 	if after == ":" {
-		colon, after = after, ""
+		colon = after
+		after = ""
 	}
 	isIn := func(cluster string) bool { return names.OfQueue(httpapi.QueueName(cluster, id)) != "" }
 	switch {

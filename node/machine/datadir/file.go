@@ -110,11 +110,13 @@ func (f *File) writeLoop() {
 	defer f.mu.Unlock()
 	for f.queued != nil {
 		w, data := f.queued, f.data
-		f.queued, f.since = nil, time.Now()
+		f.queued = nil
+		f.since = time.Now()
 		f.mu.Unlock()
 		w.err = f.store(data)
 		f.mu.Lock()
-		f.err, f.written = w.err, f.written || w.err == nil
+		f.err = w.err
+		f.written = f.written || w.err == nil
 		close(w.done)
 	}
 	f.since = time.Time{}

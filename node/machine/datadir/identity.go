@@ -88,7 +88,10 @@ func OpenIdentity(dir, name string) (*Keeper, error) {
 		return nil, err
 	}
 	k.id.Store(&id)
-	return k, k.change(func(id *Identity) { id.Name, id.Incarnation = name, id.Incarnation+1 })
+	return k, k.change(func(id *Identity) {
+		id.Name = name
+		id.Incarnation++
+	})
 }
 
 // WriteIdentity durably replaces the identity in the data directory of a stopped node.
@@ -156,7 +159,10 @@ func (k *Keeper) Joined(networkID string) error {
 
 // JoinedGeneration is like Joined, and records the generation in the same write.
 func (k *Keeper) JoinedGeneration(networkID string, generation uint64) error {
-	return k.change(func(id *Identity) { id.NetworkID, id.NetworkGeneration = networkID, generation })
+	return k.change(func(id *Identity) {
+		id.NetworkID = networkID
+		id.NetworkGeneration = generation
+	})
 }
 
 // SetNewer records a newer generation, or with the zero value that the member has rejoined. The write may join the
@@ -264,6 +270,7 @@ func removeNetwork(dir string) error {
 func NewID() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails, see crypto/rand
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
+	b[6] = b[6]&0x0f | 0x40
+	b[8] = b[8]&0x3f | 0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }

@@ -34,7 +34,8 @@ func OpenIndex[E comparable](file, key string) (*Index[E], error) {
 // OpenDeferredIndex is like OpenIndex, but a change also succeeds if the disk is full or hangs. The
 // file then joins the backlog, and the change is not durable yet.
 func OpenDeferredIndex[E comparable](file, key string, backlog *Backlog) (*Index[E], error) {
-	x, stored := &Index[E]{file: NewFile(file), key: key, backlog: backlog}, map[string]E{}
+	x := &Index[E]{file: NewFile(file), key: key, backlog: backlog}
+	stored := map[string]E{}
 	x.entries.Store(&stored)
 	raw, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

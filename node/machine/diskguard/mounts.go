@@ -77,7 +77,8 @@ func (m *Mounts) Record(path, id string) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.opened[path], m.origins[path] = d, origin
+	m.opened[path] = d
+	m.origins[path] = origin
 }
 
 // Host returns the comparison of the service's sandbox with its host.

@@ -150,7 +150,8 @@ StandardError=inherit
 // alone. It returns what the program has printed. If the program has failed, that is the text of the error.
 func (d Definition) Try(ctx context.Context, s InstanceSettings, subdirectory string) (printed string, err error) {
 	trial := Instance{"check-" + d.instance.Command, d.instance.Name} // %i keeps its value
-	unitFile, logFile := filepath.Join(runtimeUnitDir, trial.fullName()), "/run/"+trial.Unit()+".log"
+	unitFile := filepath.Join(runtimeUnitDir, trial.fullName())
+	logFile := "/run/" + trial.Unit() + ".log"
 	own := ConfigDir + "/" + d.instance.Command + "/%i"
 	text := strings.NewReplacer(
 		own+"/"+OptionsFile, own+"/"+subdirectory+"/"+OptionsFile,
@@ -160,7 +161,8 @@ func (d Definition) Try(ctx context.Context, s InstanceSettings, subdirectory st
 	defer func() {
 		ctx := context.WithoutCancel(ctx)
 		// Both fail after a success, because systemd has unloaded the unit.
-		_, _ = systemctl(ctx, "stop", trial.fullName()), systemctl(ctx, "reset-failed", trial.fullName())
+		_ = systemctl(ctx, "stop", trial.fullName())
+		_ = systemctl(ctx, "reset-failed", trial.fullName())
 		err = errors.Join(err, safepath.RemoveAll(unitFile), safepath.RemoveAll(logFile))
 	}()
 	err = errors.Join(safepath.ReplaceFile(unitFile, []byte(text), 0o644, -1, -1), safepath.ReplaceFile(logFile, nil, 0o600, -1, -1))

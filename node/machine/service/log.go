@@ -53,7 +53,8 @@ func (l *rotatedLog) openLocked() error {
 	if err != nil {
 		return err
 	}
-	l.file, l.room = f, l.limit
+	l.file = f
+	l.room = l.limit
 	if info, err := os.Stat(l.path); err == nil {
 		l.room -= info.Size()
 	}

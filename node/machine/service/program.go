@@ -26,7 +26,8 @@ func installProgram(path string) (isNew bool, _ error) {
 		return false, nil
 	}
 	dir := filepath.Dir(path)
-	next, previous := filepath.Join(dir, safepath.PartialName()), filepath.Join(dir, safepath.PartialName())
+	next := filepath.Join(dir, safepath.PartialName())
+	previous := filepath.Join(dir, safepath.PartialName())
 	if err := safepath.MkdirAll(dir, 0o755); err != nil {
 		return false, err
 	}

@@ -68,7 +68,9 @@ func (h handler) runNode(ctx context.Context) error {
 // reportEvent writes to the Application log, because the log file may be the cause of the error.
 func reportEvent(cause error) {
 	if events, err := eventlog.Open(Name); err == nil {
-		_, _ = events.Error(1, cause.Error()), events.Close() // no other place is left for a report
+		// no other place is left for a report
+		_ = events.Error(1, cause.Error())
+		_ = events.Close()
 	}
 }
 

@@ -39,7 +39,8 @@ func (u *Unit) Apply(file, text string) {
 		name, value, _ := strings.Cut(line, "=")
 		switch value = strings.TrimSpace(value); strings.TrimSpace(name) {
 		case "User":
-			u.User, u.UserFile = value, file
+			u.User = value
+			u.UserFile = file
 		case "AmbientCapabilities":
 			u.applyCapabilities(value)
 		case "Wants":

@@ -88,7 +88,8 @@ func (s systemd) removeOverrides() {
 // optionalPaths returns the paths of the sandbox without which a service can start. The data directory is not
 // optional: in its private /tmp, the node would create another.
 func optionalPaths(dropIn string) []string {
-	paths, dataDir := []string{packagedDir}, ""
+	paths := []string{packagedDir}
+	dataDir := ""
 	for line := range strings.Lines(dropIn) {
 		if path := openedBy(line); path != "" && !slices.Contains(paths, path) {
 			paths = append(paths, path)

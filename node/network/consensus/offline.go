@@ -162,7 +162,8 @@ func (o *offline) replay(machine *fsm.FSM, in *Inspection) error {
 			in.Servers = serversOf(raft.DecodeConfiguration(l.Data))
 		default: // raft-internal entry
 		}
-		in.LastIndex, in.LastTerm = l.Index, l.Term
+		in.LastIndex = l.Index
+		in.LastTerm = l.Term
 	}
 	return machine.Failed()
 }

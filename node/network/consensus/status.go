@@ -208,7 +208,8 @@ func (t *statusTracker) update(s Status, contact time.Time) Status {
 	}
 	s.NoContact = s.Role.InRaft() && min(time.Since(contact), time.Since(t.led)) >= contactTimeout
 	was := t.last
-	was.Term, was.Commit = s.Term, s.Commit
+	was.Term = s.Term
+	was.Commit = s.Commit
 	if was != s {
 		close(t.changed)
 		t.changed = make(chan struct{})
@@ -269,7 +270,8 @@ func (p *Peer) Health() (Health, error) {
 // log.
 func (p *Peer) serverHealth() []ServerHealth {
 	var all []ServerHealth
-	alive, last := p.alive(), p.engine.raft.LastIndex()
+	alive := p.alive()
+	last := p.engine.raft.LastIndex()
 	for _, s := range p.Servers() {
 		h := ServerHealth{Server: s, Alive: alive[s.ID]}
 		if s.ID != p.cfg.NodeID {

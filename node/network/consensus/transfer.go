@@ -97,11 +97,13 @@ func (p *Peer) nextLeader(to string) (voters.Server, error) {
 
 // successor returns the id of the other healthy voter with the least lag, or "" if there is none.
 func (p *Peer) successor() string {
-	best, lag := "", uint64(0)
+	best := ""
+	lag := uint64(0)
 	for _, s := range p.serverHealth() {
 		isEligible := s.Voter && s.ID != p.cfg.NodeID && p.isHealthy(s)
 		if isEligible && (best == "" || s.Lag < lag) {
-			best, lag = s.ID, s.Lag
+			best = s.ID
+			lag = s.Lag
 		}
 	}
 	return best

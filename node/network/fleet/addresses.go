@@ -90,11 +90,13 @@ func (a *Addresses) merge(records []httpapi.AddressRecord) {
 	changed := false
 	for _, r := range records {
 		if r.At.After(a.records[r.NodeID].At) {
-			a.records[r.NodeID], changed = r, true
+			a.records[r.NodeID] = r
+			changed = true
 		}
 	}
 	if old := a.records[a.self]; !slices.Equal(old.URLs, a.own) {
-		a.records[a.self], changed = httpapi.AddressRecord{NodeID: a.self, URLs: a.own, At: laterThan(time.Now().UTC(), old.At)}, true
+		a.records[a.self] = httpapi.AddressRecord{NodeID: a.self, URLs: a.own, At: laterThan(time.Now().UTC(), old.At)}
+		changed = true
 	}
 	if changed {
 		close(a.changed)
@@ -128,7 +130,8 @@ func (a *Addresses) copyLoop(ctx context.Context, write func([]httpapi.AddressRe
 
 // saveLoop keeps the file current until ctx ends.
 func (a *Addresses) saveLoop(ctx context.Context) {
-	file, failing := datadir.NewFile(a.path), false
+	file := datadir.NewFile(a.path)
+	failing := false
 	a.copyLoop(ctx, func(records []httpapi.AddressRecord) error {
 		err := writeAddresses(file, records)
 		if err != nil && !failing {

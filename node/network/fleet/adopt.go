@@ -184,7 +184,8 @@ func (o *Orphans) checkNewID(plan httpapi.AdoptedSites, force bool) error {
 // ownSites returns the sites that use the network own. A site that has not polled lately counts if it is in the list
 // of sites and its token has a record.
 func (o *Orphans) ownSites(own string) []visitor {
-	now, view := time.Now(), o.cfg.Raft.FSM().View()
+	now := time.Now()
+	view := o.cfg.Raft.FSM().View()
 	found := o.visitors.recent(now, func(v visitor) bool { return v.Network == own })
 	for _, s := range o.sites.List() {
 		if !s.Revoked && view.HasToken(s.Token) && now.Sub(o.visitors.get(s.Token).at) >= visitLifetime {

@@ -67,7 +67,8 @@ func (a Admin) adoptWaiting(r *admin.Request, req httpapi.SiteAdoption) (httpapi
 	}
 	req.Network = cmp.Or(plan.Network, a.Sites.cfg.NetworkID())
 	out, err := a.adopt(r, req)
-	out.Forms, out.Paused = true, plan.Paused
+	out.Forms = true
+	out.Paused = plan.Paused
 	return out, err
 }
 

@@ -29,10 +29,12 @@ func (t *Tracker) Announce(members []httpapi.MemberAddresses) {
 // member. It is ignored while raft replays its log, because sites would forget the members that it still lacks.
 func (t *Tracker) announceLoop(ctx context.Context) {
 	for {
-		raft, applied := t.cfg.Raft.Changed(), t.cfg.Raft.FSM().Changed()
+		raft := t.cfg.Raft.Changed()
+		applied := t.cfg.Raft.FSM().Changed()
 		_, configured := t.cfg.Addresses.all()
 		table, _ := t.cfg.Table()
-		st, view := t.cfg.Raft.Status(), t.cfg.Raft.FSM().View()
+		st := t.cfg.Raft.Status()
+		view := t.cfg.Raft.FSM().View()
 		isListed := slices.ContainsFunc(view.Nodes, func(n fsm.Node) bool { return n.ID == t.cfg.Identity.Get().NodeID })
 		if isCurrent := st.LeaderID != "" && view.Table.Index >= table.Index; st.Role.InRaft() && isListed && (isCurrent || t.Announced() != nil) {
 			t.Announce(announcement(view.Nodes, t.cfg.Addresses.Of))
@@ -52,7 +54,8 @@ func announcement(nodes []fsm.Node, configured func(node string) []string) (memb
 	room := httpapi.MaxSiteAddresses
 	add := func(name string, urls ...string) {
 		if len(urls) > 0 && len(urls) <= room {
-			members, room = append(members, httpapi.MemberAddresses{Name: name, URLs: urls}), room-len(urls)
+			members = append(members, httpapi.MemberAddresses{Name: name, URLs: urls})
+			room -= len(urls)
 		}
 	}
 	for _, n := range nodes {

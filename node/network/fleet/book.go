@@ -210,7 +210,8 @@ func (b *Book) SetEpoch(epoch string, slack time.Duration) {
 	for _, e := range b.entries {
 		e.Silent = b.isSilentLocked(e, now)
 	}
-	b.epoch, b.epochBegan = epoch, now
+	b.epoch = epoch
+	b.epochBegan = now
 }
 
 func (b *Book) isSilentLocked(e *entry, now time.Time) bool {

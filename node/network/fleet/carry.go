@@ -124,7 +124,8 @@ func (u keyUsage) planCarry(req httpapi.KeyCarry) (plan carryPlan, err error) {
 
 // changesFor returns the changes after which the grants of the listed devices approve exactly the given node ids.
 func (u keyUsage) changesFor(approved map[string]bool) (newGrants []fsm.Grant, changes []fsm.GrantApprovals) {
-	grants, wanted := map[string]fsm.Grant{}, map[string][]fsm.Approval{}
+	grants := map[string]fsm.Grant{}
+	wanted := map[string][]fsm.Approval{}
 	for _, d := range u.devices {
 		g := d.grant
 		if approved[d.NodeID] || len(wanted[g.Token]) == 0 { // an implied grant gets the name of an approved device
@@ -148,9 +149,11 @@ func (u keyUsage) changesFor(approved map[string]bool) (newGrants []fsm.Grant, c
 
 // selectDevices reports for each device whether a pattern matches it. No pattern selects all devices.
 func (u keyUsage) selectDevices(patterns []string) ([]bool, error) {
-	selected, selectors := make([]bool, len(u.devices)), make([]selector, len(u.devices))
+	selected := make([]bool, len(u.devices))
+	selectors := make([]selector, len(u.devices))
 	for i, d := range u.devices {
-		selected[i], selectors[i] = len(patterns) == 0, selector{name: d.Name, aliases: []string{d.NodeID}}
+		selected[i] = len(patterns) == 0
+		selectors[i] = selector{name: d.Name, aliases: []string{d.NodeID}}
 	}
 	for _, pattern := range patterns {
 		found, _, err := matchSites(selectors, pattern)

@@ -178,7 +178,8 @@ func (c cutOff) explainSilence(sites []httpapi.Site) {
 // of any site was removed. It does not block.
 func (t *Tracker) CutOff() spool.Condition {
 	now := time.Now()
-	entries, keys := t.book.listed(now), t.cfg.Keys()
+	entries := t.book.listed(now)
+	keys := t.cfg.Keys()
 	if !slices.ContainsFunc(entries, func(e entry) bool { return e.Silent || e.missingKey(keys) != "" }) {
 		return spool.Condition{}
 	}
@@ -204,7 +205,8 @@ func largestGroup(entries []entry, labelOf func(entry) string) (label string, gr
 	}
 	for _, one := range slices.Sorted(maps.Keys(groups)) {
 		if len(groups[one]) > len(group) {
-			label, group = one, groups[one]
+			label = one
+			group = groups[one]
 		}
 	}
 	return label, group

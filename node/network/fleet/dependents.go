@@ -34,7 +34,8 @@ func (t *Tracker) keyUsage(ring *keyring.Ring, tokens []httpapi.Token) keyUsage 
 }
 
 func newKeyUsage(ring *keyring.Ring, table fsm.Table, sites []httpapi.Site, entries []entry, tokens []httpapi.Token) keyUsage {
-	u, now := keyUsage{ring: ring, table: table}, time.Now()
+	u := keyUsage{ring: ring, table: table}
+	now := time.Now()
 	byNode := map[string]entry{}
 	records := map[string]httpapi.Token{}
 	inUse := map[string]bool{}
@@ -56,7 +57,8 @@ func newKeyUsage(ring *keyring.Ring, table fsm.Table, sites []httpapi.Site, entr
 		e, recorded := byNode[s.NodeID]
 		if !recorded { // only the table lists the device
 			grant, _ := table.Grant(s.Token)
-			e.Token, e.TokenName = s.Token, grant.Site
+			e.Token = s.Token
+			e.TokenName = grant.Site
 		}
 		u.devices = append(u.devices, u.classify(s, e, records[e.Token]))
 	}
@@ -91,7 +93,8 @@ func (u keyUsage) classify(s httpapi.Site, e entry, record httpapi.Token) keyedD
 	}
 	switch isCurrent := !u.isOld(d.Key); {
 	case isCurrent && stored != "" && u.isOld(stored):
-		d.Key, d.State = stored, httpapi.CarryUnsaved
+		d.Key = stored
+		d.State = httpapi.CarryUnsaved
 	case isCurrent:
 		d.State = httpapi.CarryCurrent
 	case d.Key != "" && !u.ring.Has(d.Key):

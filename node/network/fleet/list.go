@@ -43,7 +43,8 @@ type Receiver struct {
 
 // List returns the sites, sorted by name.
 func (b *Book) List(around Surroundings) []httpapi.Site {
-	now, collectors := time.Now(), collectorsByNode(around.Table)
+	now := time.Now()
+	collectors := collectorsByNode(around.Table)
 	entries := withReceivers(b.listed(now), around, now)
 	entries, names := nameDevices(entries, around, collectors, now)
 	sites := make([]httpapi.Site, len(entries))
@@ -65,7 +66,8 @@ func (b *Book) List(around Surroundings) []httpapi.Site {
 		}
 	}
 	for i, e := range entries {
-		sites[i].Collectors, sites[i].Revoked = slices.Sorted(slices.Values(collectors[e.NodeID])), around.Table.IsRevoked(e.Token)
+		sites[i].Collectors = slices.Sorted(slices.Values(collectors[e.NodeID]))
+		sites[i].Revoked = around.Table.IsRevoked(e.Token)
 		shared := e.sharedToken(sites, i, machines[e.Token])
 		if rivals := active[strings.ToLower(e.TokenName)]; shared.OK() && slices.Contains(rivals, i) {
 			shared = e.sharedName(sites, rivals)
@@ -100,8 +102,10 @@ func (b *Book) listed(now time.Time) []entry {
 	entries := make([]entry, 0, len(b.entries))
 	for _, e := range b.entries {
 		if one := *e; !e.Removed {
-			one.Silent, one.Beats = b.isSilentLocked(e, now), nil
-			one.runs, one.clones = nil, e.runs.cloneAddresses(now)
+			one.Silent = b.isSilentLocked(e, now)
+			one.Beats = nil
+			one.runs = nil
+			one.clones = e.runs.cloneAddresses(now)
 			entries = append(entries, one)
 		}
 	}
@@ -114,7 +118,8 @@ func withReceivers(entries []entry, around Surroundings, now time.Time) []entry 
 	if len(around.Receivers) == 0 {
 		return entries
 	}
-	missing, byToken := maps.Clone(around.Receivers), map[string]httpapi.SiteRecord{}
+	missing := maps.Clone(around.Receivers)
+	byToken := map[string]httpapi.SiteRecord{}
 	for _, e := range entries {
 		delete(missing, e.NodeID)
 		if e.Token != "" {
@@ -206,7 +211,8 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		ClockOffsetS: e.ClockOffsetS,
 	}
 	s.WorkerOf = e.WorkerOf
-	s.LastSent, s.LastReceived = timeOrNil(e.LastSent), timeOrNil(e.LastReceived)
+	s.LastSent = timeOrNil(e.LastSent)
+	s.LastReceived = timeOrNil(e.LastReceived)
 	if now.Before(s.LastContact) { // the clock of another member is ahead
 		s.LastContact = e.heard.UTC()
 	}
@@ -229,7 +235,8 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.FixedOptions = maps.Clone(r.FixedOptions)
 	s.AppliesSendOptions = r.AppliesSendOptions
 	s.Windows = r.Windows
-	s.Retained, s.OwnOptions = r.Retained.After(now.Sub(r.At)), maps.Clone(r.OwnOptions)
+	s.Retained = r.Retained.After(now.Sub(r.At))
+	s.OwnOptions = maps.Clone(r.OwnOptions)
 	if r.Files > 0 {
 		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))
 	}
@@ -238,7 +245,8 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 		one.Fill(&out)
 		out.Clusters = one.Clusters
 		if s.Silent && out.Account != nil {
-			out.Account.BytesPerS, out.Account.LeftS = 0, 0
+			out.Account.BytesPerS = 0
+			out.Account.LeftS = 0
 		}
 		out.Retained = one.Retained.After(now.Sub(r.At))
 		if out.Account != nil {

@@ -67,7 +67,8 @@ func (o *Orphans) lostRevocations() (lost []lostRevocation) {
 		// A token that was created after the backup has lost its record too. Its last poll shows what the record was.
 		lastPoll := o.visitors.get(id)
 		if !isRecorded && now.Sub(lastPoll.at) < visitLifetime {
-			record, grant = lastPoll.Token, lastPoll.Grant
+			record = lastPoll.Token
+			grant = lastPoll.Grant
 			revoke = revokeUnrecorded(id)
 		}
 

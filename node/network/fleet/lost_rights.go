@@ -28,7 +28,8 @@ type lostRights struct {
 // findLostRights returns the sites with lost changes, by token id. If several machines use one token id, only the
 // highest revision counts, so that a copy of an earlier token proves nothing.
 func findLostRights(records []httpapi.SiteRecord, table fsm.Table, tokens []fsm.Token) map[string]lostRights {
-	newest, found := map[string]uint64{}, map[string]lostRights{}
+	newest := map[string]uint64{}
+	found := map[string]lostRights{}
 	for _, r := range records {
 		newest[r.Token] = max(newest[r.Token], r.TokenRevision)
 	}
@@ -42,7 +43,8 @@ func findLostRights(records []httpapi.SiteRecord, table fsm.Table, tokens []fsm.
 		}
 		g, isKnown := table.Grant(r.Token)
 		if !isKnown && isRecorded {
-			g, isKnown = impliedGrant(r.TokenName, httpapi.Token{ID: record.ID, Scopes: record.Scopes, Made: time.UnixMilli(record.MadeMS), Expires: time.UnixMilli(record.ExpiresMS)}), true
+			g = impliedGrant(r.TokenName, httpapi.Token{ID: record.ID, Scopes: record.Scopes, Made: time.UnixMilli(record.MadeMS), Expires: time.UnixMilli(record.ExpiresMS)})
+			isKnown = true
 		}
 		if merged, parts := access.WithLostChanges(g, *r.TokenRights); isKnown && len(parts) > 0 {
 			found[r.Token] = lostRights{grant: g, merged: merged, parts: parts, made: r.TokenRights.Made, address: r.Address}

@@ -59,7 +59,8 @@ func assignNames(entries []entry, reserved []string, isLockedOut func(entry) boo
 				name += e.NodeID[min(len(e.NodeID), 8):]
 			}
 		}
-		names[i], taken[strings.ToLower(name)] = name, true
+		names[i] = name
+		taken[strings.ToLower(name)] = true
 	}
 	return names
 }
@@ -119,7 +120,8 @@ func (b *Book) updateNameRequestsLocked(e *entry) {
 // member's record.
 func (b *Book) mergeNameRequestsLocked(e *entry, own, other httpapi.SiteRecord) {
 	for _, kind := range requestKinds {
-		before, received := *kind.field(&own), *kind.field(&other)
+		before := *kind.field(&own)
+		received := *kind.field(&other)
 		if name, known := kind.name(other); known && received.Since.IsZero() { // from a member or a file without requests
 			switch {
 			case other.Removed:

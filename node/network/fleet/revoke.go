@@ -125,7 +125,8 @@ func (h Holders) selectors() (holders []*Holder, selectors []selector) {
 		for _, device := range holder.Devices {
 			s.aliases = append(s.aliases, device.Name, device.NodeID)
 		}
-		holders, selectors = append(holders, holder), append(selectors, s)
+		holders = append(holders, holder)
+		selectors = append(selectors, s)
 	}
 	return holders, selectors
 }
@@ -180,7 +181,8 @@ func (h Holders) Describe(holder Holder) httpapi.RevokedSite {
 		return out
 	}
 	for _, s := range holder.Devices {
-		out.Backlog, out.Retained = out.Backlog+s.Backlog, out.Retained+s.Retained.Files
+		out.Backlog += s.Backlog
+		out.Retained += s.Retained.Files
 		for _, id := range s.Collectors {
 			if c, listed := h.table.Collector(fsm.CollectorID(id)); listed {
 				cluster := h.table.Clusters[c.Cluster]
@@ -226,11 +228,13 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 	case r.Valid != "":
 		req.Valid = r.Valid
 	case grant.LifetimeMS > 0:
-		req.Valid, req.Renew = (time.Duration(grant.LifetimeMS) * time.Millisecond).String(), true
+		req.Valid = (time.Duration(grant.LifetimeMS) * time.Millisecond).String()
+		req.Renew = true
 	case grant.HardLimit && left >= time.Minute:
 		req.Valid = left.String()
 	default:
-		req.Valid, req.Renew = defaultLifetime.String(), !grant.IsForWorkers()
+		req.Valid = defaultLifetime.String()
+		req.Renew = !grant.IsForWorkers()
 	}
 	return req, nil
 }

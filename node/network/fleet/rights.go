@@ -49,7 +49,8 @@ func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none http
 		return none, err
 	}
 	table, _ := a.Sites.cfg.Table()
-	change.lost, change.recordsDecisions = a.Sites.lostRights(), a.Records.RecordsDecisions()
+	change.lost = a.Sites.lostRights()
+	change.recordsDecisions = a.Records.RecordsDecisions()
 	done, grants, err := change.plan(rightsHolders(a.Sites.List(), table, records.Tokens), table, time.Now())
 	if err != nil || req.DryRun || len(grants) == 0 {
 		return done, err
@@ -75,7 +76,8 @@ type rightsHolder struct {
 
 // rightsHolders returns the holders of rights, sorted by name.
 func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Token) []*rightsHolder {
-	byName, byID := map[string]*rightsHolder{}, map[string]httpapi.Token{}
+	byName := map[string]*rightsHolder{}
+	byID := map[string]httpapi.Token{}
 	holder := func(name string) *rightsHolder {
 		key := strings.ToLower(name)
 		byName[key] = cmp.Or(byName[key], &rightsHolder{name: name})
@@ -96,7 +98,8 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 	for _, s := range sites {
 		g, found := table.Grant(s.Token)
 		if record, recorded := byID[s.Token]; !found && recorded && s.Verified {
-			g, found = impliedGrant(s.Name, record), true
+			g = impliedGrant(s.Name, record)
+			found = true
 		}
 		var h *rightsHolder
 		if found {
@@ -158,7 +161,8 @@ func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Ti
 				}
 			}
 		}
-		done.Sites, grants = append(done.Sites, site), append(grants, changed...)
+		done.Sites = append(done.Sites, site)
+		grants = append(grants, changed...)
 	}
 	return done, grants, nil
 }
@@ -166,7 +170,8 @@ func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Ti
 // selectHolders returns the holders that match a pattern. The value is true for a holder that was given by its
 // name or node id.
 func selectHolders(holders []*rightsHolder, patterns []string) (map[*rightsHolder]bool, error) {
-	selected, selectors := map[*rightsHolder]bool{}, make([]selector, len(holders))
+	selected := map[*rightsHolder]bool{}
+	selectors := make([]selector, len(holders))
 	for i, h := range holders {
 		selectors[i] = selector{name: h.name, aliases: h.aliases}
 	}
@@ -207,7 +212,8 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 			changed = append(changed, step.grantChange)
 		}
 		if i == 0 {
-			site.Before, site.After = httpapi.RightsOf(step.before), httpapi.RightsOf(step.after)
+			site.Before = httpapi.RightsOf(step.before)
+			site.After = httpapi.RightsOf(step.after)
 			site.Overridden = h.fixed.Overriding(c.optionChange(), step.after)
 		}
 	}

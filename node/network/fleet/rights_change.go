@@ -34,7 +34,8 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 		return rightsChange{}, fmt.Errorf("%w: %s", httpapi.ErrInvalid, fmt.Sprintf(format, args...))
 	}
 	c = rightsChange{SiteChange: req, add: scopesOf(req.Send, req.Collect), remove: scopesOf(req.StopSend, req.StopCollect)}
-	on, off := fsm.InboxOptions(req.Options), fsm.InboxOptions(req.StopOptions)
+	on := fsm.InboxOptions(req.Options)
+	off := fsm.InboxOptions(req.StopOptions)
 	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, on.Clusters(), off.Clusters(), fsm.SendOptions(req.SendOptions).Clusters())
 	switch {
 	case len(req.Sites) == 0:
@@ -104,14 +105,16 @@ func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step g
 		step.next = access.WithParts(g, step.after, c.namedParts())
 		step.alsoWithdraws = slices.DeleteFunc(slices.Clone(c.remove), func(scope string) bool { return g.Allows(scope) || !lost.merged.Allows(scope) })
 	}
-	changesSite, changesGrant := !step.after.Equal(step.before), !step.next.Equal(g)
+	changesSite := !step.after.Equal(step.before)
+	changesGrant := !step.next.Equal(g)
 	switch {
 	case len(step.next.Scopes) == 0, changesSite && !changesGrant && !c.recordsDecisions:
 		return step, message.Errorf("its token has changes that the network has lost; run %s, and then repeat this change", message.Run("sites adopt").Mention())
 	case step.next.Check() != nil:
 		return step, errors.New("it would have more than 100 rights; use the cluster '*' instead")
 	case !changesSite:
-		step.before, step.after = g, step.next
+		step.before = g
+		step.after = step.next
 	}
 	step.isChange = changesSite || changesGrant
 	step.next.Revision = g.Revision + 1
@@ -169,7 +172,8 @@ func (c rightsChange) apply(g fsm.Grant, byName bool) (fsm.Grant, error) {
 	}
 	if c.Renew {
 		g.LifetimeMS = cmp.Or(c.lifetime.Truncate(time.Second).Milliseconds(), g.LifetimeMS, defaultLifetime.Milliseconds())
-		g.ExpiresMS, g.HardLimit = 0, false
+		g.ExpiresMS = 0
+		g.HardLimit = false
 	}
 	return g, nil
 }

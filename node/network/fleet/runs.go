@@ -95,7 +95,8 @@ func (all *runs) merge(records []httpapi.SiteRun) (hasChanged bool) {
 		if record.Changed.After(r.Changed) {
 			r.Address = record.Address
 			r.Connected = record.Connected
-			r.Changed, r.changed = record.Changed, changed
+			r.Changed = record.Changed
+			r.changed = changed
 		} else if record.Changed.Equal(r.Changed) && record.Connected { // Load has cleared it
 			r.Connected = true
 			r.changed = changed

@@ -50,7 +50,8 @@ func sendInBatches(ctx context.Context, records []httpapi.SiteRecord, send func(
 		if err := send(ctx, records[first:i+1]); err != nil {
 			return err
 		}
-		first, size = i+1, 0
+		first = i + 1
+		size = 0
 	}
 	return nil
 }

@@ -87,7 +87,8 @@ func nameDevices(entries []entry, around Surroundings, collectors map[string][]s
 		if !isHeld && assigned[i] == e.TokenName { // assignNames sorts the name's holder first
 			holders[key] = len(listed)
 		}
-		listed, names = append(listed, e), append(names, assigned[i])
+		listed = append(listed, e)
+		names = append(names, assigned[i])
 	}
 	return listed, names
 }

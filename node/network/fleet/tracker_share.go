@@ -39,7 +39,8 @@ func (t *Tracker) Loop(ctx context.Context) {
 	wg.Go(func() { t.announceLoop(ctx) })
 	running := map[sharePeer]context.CancelFunc{}
 	for {
-		raft, gossip := t.cfg.Raft.Changed(), t.cfg.Gossip.Changed()
+		raft := t.cfg.Raft.Changed()
+		gossip := t.cfg.Gossip.Changed()
 		members := t.cfg.Gossip.Members()
 		t.setEpoch(len(members))
 		wanted := t.sharePeers(members)
@@ -78,7 +79,8 @@ func (t *Tracker) setEpoch(members int) {
 	slack := sharePause
 	if !st.Role.InRaft() {
 		leader, _ := t.cfg.Leader()
-		epoch, slack = leader.NodeID, followerSharePause(members)
+		epoch = leader.NodeID
+		slack = followerSharePause(members)
 	} else if st.LeaderID != "" || st.Role == consensus.RoleLeader {
 		epoch = fmt.Sprint("term ", st.Term)
 	}

@@ -197,7 +197,8 @@ func (o *Orphans) usedTokens() func(token string) bool {
 // in the token, or "". The network must have an id.
 func (o *Orphans) CheckAccepted(token, site string) error {
 	// A registration may arrive before the site's first poll.
-	v, own := o.visitors.get(token), o.cfg.NetworkID()
+	v := o.visitors.get(token)
+	own := o.cfg.NetworkID()
 	view, complete := o.tokenView()
 	isUnrecorded := complete && site != "" && !view.HasToken(token)
 	if v.isForeign(own) || (v.Network != own && isUnrecorded) {
@@ -218,7 +219,8 @@ func (o *Orphans) Fault() spool.Condition {
 }
 
 func (o *Orphans) tokenFault() spool.Condition {
-	orphans, own := o.list(false), o.cfg.Identity.Get().NetworkID
+	orphans := o.list(false)
+	own := o.cfg.Identity.Get().NetworkID
 	if len(orphans) == 0 {
 		return spool.Condition{}
 	}

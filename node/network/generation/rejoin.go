@@ -74,7 +74,8 @@ func (w *Watcher) formerMembers() (peers []Peer) {
 func (w *Watcher) passOnRevocations(ctx context.Context) {
 	w.stepping.Lock()
 	defer w.stepping.Unlock()
-	id, newer := w.state.id.Get(), w.lastContact()
+	id := w.state.id.Get()
+	newer := w.lastContact()
 	if !id.IsSuperseded() || newer.generation != id.Newer.Generation || time.Since(newer.at) > surveyInterval {
 		return
 	}
@@ -145,7 +146,8 @@ func (w *Watcher) Rejoin(ctx context.Context, dryRun bool) (httpapi.Rejoined, er
 	w.askAll(ctx, append(w.newerMembers(), w.firstFormerMembers()...))
 	w.stepping.Lock()
 	defer w.stepping.Unlock()
-	id, newer := w.state.id.Get(), w.lastContact()
+	id := w.state.id.Get()
+	newer := w.lastContact()
 	if !id.IsSuperseded() {
 		return httpapi.Rejoined{}, httpapi.Problemf(httpapi.ErrConflict, "member %s has met no newer generation of its network, or rejoins it already; %s shows its state",
 			id.Name, message.Run("status"))

@@ -76,7 +76,8 @@ func (s *State) Meet(networkID string, met datadir.Encounter) {
 func (s *State) meet(networkID string, met datadir.Encounter) (changed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id, table := s.id.Get(), s.table()
+	id := s.id.Get()
+	table := s.table()
 	isNewer := met.Generation > max(id.NetworkGeneration, id.Newer.Generation)
 	if networkID == "" || networkID != id.NetworkID || !isNewer {
 		return false, nil

@@ -77,7 +77,8 @@ func (w *Watcher) newerMembers() []Peer {
 	if !id.IsOutdated() {
 		return nil
 	}
-	first, last := Peer{id.Newer.Member, id.Newer.HTTP}, w.lastContact()
+	first := Peer{id.Newer.Member, id.Newer.HTTP}
+	last := w.lastContact()
 	if last.generation != id.Newer.Generation || last.HTTP == first.HTTP {
 		return []Peer{first}
 	}
@@ -202,7 +203,8 @@ func (w *Watcher) recordOlder(o Older, isOlder bool) {
 		delete(w.older, o.NodeID)
 	case isOlder && (isKnown || len(w.older) < maxOlder):
 		o.seen = time.Now()
-		o.Since, o.HTTP = cmp.Or(known.Since, o.seen), cmp.Or(o.HTTP, known.HTTP)
+		o.Since = cmp.Or(known.Since, o.seen)
+		o.HTTP = cmp.Or(o.HTTP, known.HTTP)
 		w.older[o.NodeID] = o
 	}
 }

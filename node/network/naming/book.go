@@ -51,7 +51,8 @@ func Open(cfg Config) (_ *Book, err error) {
 	if cfg.Kind == config.KindStatic {
 		return b, nil
 	}
-	dir, backlog := cfg.DataDir, cfg.Identity.Backlog()
+	dir := cfg.DataDir
+	backlog := cfg.Identity.Backlog()
 	b.nodes, err = openNodeNames(dir, backlog, cfg.Logger)
 	if err != nil {
 		return nil, err
@@ -181,7 +182,8 @@ func (b *Book) RecordedCollector(id string) string {
 	if b.listed.Index == nil {
 		return ""
 	}
-	listed, former := b.listed.Get(id), b.former.Get(id)
+	listed := b.listed.Get(id)
+	former := b.former.Get(id)
 	return cmp.Or(httpapi.CollectorName(listed.Cluster, b.nodes.get(listed.Node)), httpapi.CollectorName(former.Cluster, former.NodeName))
 }
 

@@ -38,14 +38,16 @@ func openFormerCollectors(dir string, backlog *datadir.Backlog, log *slog.Logger
 // update records the collectors that only the previous table has, and forgets those that have returned.
 // listNames returns the names of nodes by id. It is expensive, and called only if a collector has left.
 func (f formerCollectors) update(previous, table fsm.Table, listNames func() map[string]string) error {
-	gone, hasReturned := collectorsOnlyIn(previous, table), false
+	gone := collectorsOnlyIn(previous, table)
+	hasReturned := false
 	for _, c := range collectorsOnlyIn(table, previous) {
 		hasReturned = hasReturned || f.Get(string(c.ID)).NodeName != ""
 	}
 	if len(gone) == 0 && !hasReturned {
 		return nil
 	}
-	names, now := listNames(), time.Now().UnixMilli()
+	names := listNames()
+	now := time.Now().UnixMilli()
 	return f.Change(func(all map[string]FormerCollector) {
 		for _, c := range gone {
 			grant, _ := previous.Grant(c.Token)

@@ -113,7 +113,8 @@ func (ns *nodeNames) flush(log *slog.Logger) {
 		return
 	}
 	ns.mu.Lock()
-	names, isDirty := maps.Clone(ns.byID), ns.isDirty
+	names := maps.Clone(ns.byID)
+	isDirty := ns.isDirty
 	ns.isDirty = false
 	ns.mu.Unlock()
 	if !isDirty {

@@ -94,7 +94,8 @@ func Recover(ctx context.Context, cfg RecoverConfig) (r Recovery, err error) {
 	// The generation is stored first. After a crash in between, the node has no quorum and needs another recovery. In the
 	// other order, it would lead a second log of the old generation.
 	id.NetworkGeneration = consensus.NewGeneration(max(found.LastIndex, id.NetworkGeneration, id.Newer.Generation))
-	id.NetworkID, id.Newer = r.NetworkID, datadir.Encounter{}
+	id.NetworkID = r.NetworkID
+	id.Newer = datadir.Encounter{}
 	if err := datadir.WriteIdentity(cfg.DataDir, id); err != nil {
 		return r, err
 	}
@@ -123,7 +124,8 @@ func recoveryOf(id datadir.Identity, in consensus.Inspection) (r Recovery, addre
 		one := RecoveryServer{NodeID: s.ID, Voter: s.Voter}
 		for _, n := range in.View.Nodes {
 			if n.ID == s.ID {
-				one.Name, one.HTTP = n.Name, n.HTTP
+				one.Name = n.Name
+				one.HTTP = n.HTTP
 			}
 		}
 		r.Servers = append(r.Servers, one)

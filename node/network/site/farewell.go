@@ -58,6 +58,7 @@ func (r Remainder) state(oldestS int64) httpapi.SiteState {
 		count += ", and perhaps more"
 	}
 	s := stateOf(spool.Stuck(spool.CodeEnded, "ended with "+count, message.Of("start the site again if its outbox still exists")))
-	s.Files, s.OldestS = r.Files, oldestS
+	s.Files = r.Files
+	s.OldestS = oldestS
 	return s
 }

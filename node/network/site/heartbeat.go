@@ -115,7 +115,8 @@ func (h *Heartbeats) Attach(w *httpapi.Watch, table fsm.Table) {
 				continue
 			}
 			w.Alive = append(w.Alive, string(id))
-			beat.sent, beat.previous = now, beat.sent
+			beat.previous = beat.sent
+			beat.sent = now
 		}
 		w.Wait = min(w.Wait, (h.interval - now.Sub(beat.sent)).Round(time.Second/10))
 	}

@@ -48,7 +48,8 @@ func (o *Outage) Err() error {
 func (o *Outage) Record(err error, delay time.Duration, servers int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	r, kind := &o.run, offline
+	r := &o.run
+	kind := offline
 	if dial.Connected(err) {
 		kind = aborted
 	}
@@ -74,5 +75,6 @@ func (o *Outage) Record(err error, delay time.Duration, servers int) {
 func (o *Outage) Reset() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.run, o.cause = failureRun{}, nil
+	o.run = failureRun{}
+	o.cause = nil
 }

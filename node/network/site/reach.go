@@ -59,7 +59,8 @@ func (r *reachability) record(id fsm.CollectorID, server, address string, reacha
 	if r.failed == nil {
 		r.failed = map[fsm.CollectorID]reachFailure{}
 	}
-	f.server, f.count = server, f.count+1
+	f.server = server
+	f.count++
 	r.failed[id] = f
 }
 
@@ -81,7 +82,8 @@ func (t *Tunnels) reachLoop(ctx context.Context) {
 	for retest := false; ; {
 		table, changed := t.cfg.Network.Table()
 		if own := ownAddresses(table, t.cfg.NodeID); !maps.Equal(own, tested) {
-			tested, retest = own, true
+			tested = own
+			retest = true
 			backoff.Reset()
 			t.reach.keepOnly(own)
 		}

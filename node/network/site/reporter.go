@@ -120,7 +120,8 @@ func (r *Reporter) Attach(w *httpapi.Watch) {
 		r.serial = rand.Text()[:serialLength]
 		w.Report = &next
 	}
-	w.Serial, w.Wait = r.serial, min(w.Wait, r.interval)
+	w.Serial = r.serial
+	w.Wait = min(w.Wait, r.interval)
 	if young < settleTime && next.Status != httpapi.StatusOK {
 		w.Wait = min(w.Wait, max(time.Second, young.Round(time.Second)))
 	}
@@ -183,7 +184,8 @@ func (r *Reporter) areTotalsDue(next httpapi.SiteReport, now time.Time) bool {
 // admitUrgent reports whether the report next ends a poll early. Each kind of urgent news has its own limit, and
 // only the first limit that allows the report is charged.
 func (r *Reporter) admitUrgent(next httpapi.SiteReport) (admitted bool) {
-	wasStuck, isStuck := r.last.Status == httpapi.StatusStuck, next.Status == httpapi.StatusStuck
+	wasStuck := r.last.Status == httpapi.StatusStuck
+	isStuck := next.Status == httpapi.StatusStuck
 	if wasStuck != isStuck {
 		admitted = r.early.Allow()
 	}
@@ -348,7 +350,8 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		r.Dead += one.Dead
 		if s.Kind == httpapi.KindOutbox {
 			one.SiteAccount = httpapi.SiteAccountOf(s)
-			r.Files, r.OldestS = r.Files+one.Files, max(r.OldestS, one.OldestS)
+			r.Files += one.Files
+			r.OldestS = max(r.OldestS, one.OldestS)
 		}
 		if slices.ContainsFunc(spools, func(in httpapi.Spool) bool { return in.Work != nil && in.Work.Outbox == s.Name }) {
 			one.Clusters = s.Clusters

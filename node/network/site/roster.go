@@ -140,7 +140,8 @@ func (r *Roster) setResultLocked(a *address, err error) bool {
 		if a.isStable() {
 			r.resetTestsLocked() // the member may have moved to an address that has failed so far
 		}
-		a.result, a.tests.due = failing, time.Now().Add(a.tests.backoff.Next(retry.Unsupported))
+		a.result = failing
+		a.tests.due = time.Now().Add(a.tests.backoff.Next(retry.Unsupported))
 		if !a.configured {
 			r.cfg.Logger.Info("cannot reach a member at a learned address", "server", a.URL, "err", dial.Cause(err))
 		}
@@ -159,7 +160,8 @@ func (r *Roster) updateLocked() {
 		return a.role() == roleObsolete || (a.role() == roleFallback && replaced)
 	})
 	if next := r.selectLocked(); !slices.Equal(next, r.selected) {
-		r.selected, r.movePoll = next, true
+		r.selected = next
+		r.movePoll = true
 		close(r.changed)
 		r.changed = make(chan struct{})
 	}
@@ -186,7 +188,8 @@ func (r *Roster) Reach() *httpapi.SiteReach {
 		switch server := strings.TrimRight(a.URL, "/"); {
 		case a.isOnlyAnnounced() && !isSaved:
 		case a.result == working:
-			out.Working, out.Members = append(out.Working, server), append(out.Members, a.reaches()...)
+			out.Working = append(out.Working, server)
+			out.Members = append(out.Members, a.reaches()...)
 		case a.result == failing || r.isOwnLoopback(a):
 			out.Failing = append(out.Failing, server)
 		}

@@ -67,7 +67,8 @@ func (r *Roster) Load(path, networkID string) error {
 			a.Verified = one.Verified
 		}
 	}
-	r.members, r.saved = saved.Members, saved.Members
+	r.members = saved.Members
+	r.saved = saved.Members
 	r.applyMembersLocked()
 	return nil
 }
@@ -195,12 +196,14 @@ func (r *Roster) test(ctx context.Context, cfg RosterLoop, server string) {
 		return
 	}
 	changed := r.setResultLocked(a, err)
-	a.tests.last, a.tests.pollDelay = time.Now(), 0
+	a.tests.last = time.Now()
+	a.tests.pollDelay = 0
 	if err != nil && !errors.Is(err, httpapi.ErrNoToken) {
 		a.tests.pollDelay = dial.RetryPolicy(err).Limit()
 	}
 	if err == nil {
-		a.Member, a.Verified = member, true
+		a.Member = member
+		a.Verified = true
 	} else if !changed {
 		delay := a.tests.backoff.Next(retry.Unsupported)
 		if !dial.Connected(err) { // such an attempt is cheap; all addresses share one rate

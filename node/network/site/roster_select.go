@@ -39,7 +39,8 @@ func (r *Roster) NextPoll(last string, failed bool) (server string, servers int)
 		if isForgotten {
 			last = ranked[0].URL
 		} else if mayMove && hasBetter {
-			last, r.moved = ranked[0].URL, time.Now()
+			last = ranked[0].URL
+			r.moved = time.Now()
 		}
 		if r.following != last {
 			r.following = last
@@ -68,14 +69,16 @@ func (r *Roster) selectLocked() (servers []string) {
 		// A tunnel can fail while the polls continue. They then visit no other address, and only a tunnel can clear the failure.
 		slices.SortStableFunc(ranked, func(a, b *address) int { return trueFirst(a.URL == r.following, b.URL == r.following) })
 	}
-	reached, connected := map[string]bool{}, ranked[0].result == working
+	reached := map[string]bool{}
+	connected := ranked[0].result == working
 	for _, a := range ranked {
 		switch {
 		case len(servers) == max(httpapi.SiteServers, len(r.cfg.Servers)):
 			return servers
 		case reached[a.target()] && !r.isPreferred(a):
 		case r.isSelectableLocked(a, connected):
-			servers, reached[a.target()] = append(servers, a.URL), true
+			servers = append(servers, a.URL)
+			reached[a.target()] = true
 		}
 	}
 	return servers

@@ -44,7 +44,8 @@ func NewServers(addrs func() []string, client func(addr string) (*httpapi.Client
 func (s *Servers) SetLegacy(addr string, legacy bool) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed, s.legacy[addr] = s.legacy[addr] != legacy, legacy
+	changed = s.legacy[addr] != legacy
+	s.legacy[addr] = legacy
 	return changed
 }
 

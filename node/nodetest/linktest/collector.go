@@ -106,7 +106,8 @@ func (w unannounced) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func startCollector(t *testing.T, cfg inbox.Config, wrap func(net.Listener) net.Listener, middleware func(http.Handler) http.Handler) *Collector {
 	t.Helper()
 	c := newCollector(t)
-	c.Endpoint.Network, c.Endpoint.Collector = network, collectorID
+	c.Endpoint.Network = network
+	c.Endpoint.Collector = collectorID
 	c.AcknowledgesProcessed = cfg.AcknowledgeProcessed
 	c.isWorker = cfg.Worker
 	if cfg.AcknowledgeProcessed && inbox.CheckTags(c.dir) != nil { // tmpfs has extended attributes only since Linux 6.6

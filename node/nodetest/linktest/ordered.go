@@ -18,7 +18,8 @@ func testInOrder(f *fixture) {
 		return all
 	}
 	f.mustDeliver(offers(0, 1)...) // the link learns the capabilities
-	before, batches := f.collector.requests.Load(), f.link.Capabilities().Batches
+	before := f.collector.requests.Load()
+	batches := f.link.Capabilities().Batches
 	f.mustDeliver(offers(1, 5)...)
 	if n := f.collector.requests.Load() - before; batches && n != 1 {
 		f.Errorf("the link can send batches, but five files took %d requests", n)

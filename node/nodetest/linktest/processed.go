@@ -12,7 +12,8 @@ import (
 
 // itemOffers returns n offers whose idempotency keys are ids of one outbox.
 func itemOffers(prefix string, n int) []link.Offer {
-	outbox, offers := spool.NewSpoolID(), make([]link.Offer, n)
+	outbox := spool.NewSpoolID()
+	offers := make([]link.Offer, n)
 	for i := range offers {
 		offers[i] = NewOffer(fmt.Sprint(prefix, i), 10)
 		offers[i].Key = spool.ID{Spool: outbox, Epoch: 7, Seq: uint64(1000 + 2*i)}.String()
@@ -101,7 +102,8 @@ func testAfter(f *fixture) {
 		offersAfter := func(key string) (offers []link.Offer) {
 			for j, size := range sizes {
 				o := NewOffer(fmt.Sprintf("after-%d-%d", i, j), size)
-				o.After, o.InOrder = key, true
+				o.After = key
+				o.InOrder = true
 				offers = append(offers, o)
 			}
 			return offers

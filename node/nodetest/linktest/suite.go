@@ -53,7 +53,8 @@ func Run(t *testing.T, newOpener func(*testing.T) link.Opener, start func(*testi
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, func(t *testing.T) {
-				c, open := start(t), newOpener(t)
+				c := start(t)
+				open := newOpener(t)
 				test(&fixture{T: t, open: open, collector: c, link: open(c.Endpoint), want: map[string][]byte{}})
 			})
 		})
@@ -128,7 +129,8 @@ func testConcurrency(f *fixture) {
 func testStreamed(f *fixture) {
 	o := NewOffer("streamed", largeFile)
 	sum := *o.Digest
-	o.Digest, o.LateDigest = nil, func() (spool.Digest, error) { return sum, nil }
+	o.Digest = nil
+	o.LateDigest = func() (spool.Digest, error) { return sum, nil }
 	f.mustDeliver(o)
 	f.checkFiles()
 }
@@ -224,7 +226,8 @@ func testCancel(f *fixture) {
 	f.collector.SetFault(Silence)
 	ctx, cancel := context.WithCancel(f.Context())
 	defer cancel()
-	o, done := NewOffer("a", 10), make(chan []spool.Result, 1)
+	o := NewOffer("a", 10)
+	done := make(chan []spool.Result, 1)
 	go func() { done <- f.link.Send(ctx, []link.Offer{o}) }()
 	f.expect(o)
 	f.checkFiles()
@@ -236,8 +239,10 @@ func testCancel(f *fixture) {
 func testBadSource(f *fixture) {
 	cause := errors.New("the file changed")
 	changed := NewOffer("changed", largeFile)
-	changed.Digest, changed.LateDigest = nil, func() (spool.Digest, error) { return spool.Digest{}, cause }
-	small, large := NewOffer("small", 10), NewOffer("large", largeFile)
+	changed.Digest = nil
+	changed.LateDigest = func() (spool.Digest, error) { return spool.Digest{}, cause }
+	small := NewOffer("small", 10)
+	large := NewOffer("large", largeFile)
 	small.Size++
 	large.Size++
 	for _, o := range []link.Offer{changed, small, large} {

@@ -78,8 +78,10 @@ func (n *Network) establish(from, to endpoint) (*conn, error) {
 	if !listens {
 		return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
-	client, server := n.newConnLocked(from, to), n.newConnLocked(to, from)
-	client.peer, server.peer = server, client
+	client := n.newConnLocked(from, to)
+	server := n.newConnLocked(to, from)
+	client.peer = server
+	server.peer = client
 	l.backlog = append(l.backlog, server)
 	l.changed.Broadcast()
 	return client, nil
@@ -139,7 +141,8 @@ func (l *listener) Close() error {
 		c.closed = true
 		c.sendResetLocked()
 	}
-	l.backlog, l.closed = nil, true
+	l.backlog = nil
+	l.closed = true
 	l.changed.Broadcast()
 	return nil
 }

@@ -52,7 +52,8 @@ func (n *Network) Host(name string) *Host {
 	}
 	h := &Host{net: n, name: name, addr: netip.AddrFrom4([4]byte{192, 0, 2, byte(len(n.hosts) + 1)})}
 	h.machine = dial.NewMachine(h)
-	n.hosts, n.names[name] = append(n.hosts, h), []netip.Addr{h.addr}
+	n.hosts = append(n.hosts, h)
+	n.names[name] = []netip.Addr{h.addr}
 	return h
 }
 

@@ -49,7 +49,9 @@ func openHost(address string) (*Host, error) {
 		return err
 	})
 	if err != nil {
-		_, _ = h.namespace.Close(), h.device.Close() // either may be nil
+		// either may be nil
+		_ = h.namespace.Close()
+		_ = h.device.Close()
 		return nil, err
 	}
 	setup := h.Command(context.Background(), "ip", "-batch", "-")

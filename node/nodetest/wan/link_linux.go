@@ -45,7 +45,8 @@ func Open(p Profile) (*Link, error) {
 	if p.NAT {
 		l.nat = newNAT(p.NATIdleTimeout)
 	}
-	up, down := make(chan transit, maxInFlight), make(chan transit, maxInFlight)
+	up := make(chan transit, maxInFlight)
+	down := make(chan transit, maxInFlight)
 	l.loops.Go(func() { l.sendLoop(site, l.up, up) })
 	l.loops.Go(func() { l.deliverLoop(centre, l.up, up) })
 	l.loops.Go(func() { l.sendLoop(centre, l.down, down) })
@@ -75,7 +76,8 @@ func (l *Link) Counts() Counts {
 func (l *Link) ResetCounts() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.up.traffic, l.down.traffic = Traffic{}, Traffic{}
+	l.up.traffic = Traffic{}
+	l.down.traffic = Traffic{}
 }
 
 // Silence starts an outage. The link drops all packets, including those on their way, and neither
@@ -99,7 +101,8 @@ func (l *Link) Rebind() {
 func (l *Link) setSilent(silent bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.up.silent, l.down.silent = silent, silent
+	l.up.silent = silent
+	l.down.silent = silent
 }
 
 // sendLoop queues the packets that a host sends, until the link is closed.

@@ -54,7 +54,8 @@ func (p packet) endpoints() (source, destination netip.AddrPort) {
 // setAddress replaces the address at offset in a packet that has a transport header, and updates
 // the checksums.
 func (p packet) setAddress(offset int, address netip.Addr) {
-	before, after := [4]byte(p[offset:]), address.As4()
+	before := [4]byte(p[offset:])
+	after := address.As4()
 	copy(p[offset:], after[:])
 	updateChecksum(p[checksumOffset:], before, after)
 	if p[protocolOffset] == protocolTCP {

@@ -32,7 +32,8 @@ func Readings(first, n int) []File {
 	for i := first; i < first+n; i++ {
 		r := rand.New(rand.NewChaCha8(seedBytes(uint64(i))))
 		at := time.Unix(1_790_000_000+int64(i), r.Int64N(1e9)).UTC()
-		lat, lon := 48.1+(float64(i)+r.Float64())*1e-4, 11.5+(2*float64(i)+r.Float64())*1e-4
+		lat := 48.1 + (float64(i)+r.Float64())*1e-4
+		lon := 11.5 + (2*float64(i)+r.Float64())*1e-4
 		files = append(files, File{
 			Name: fmt.Sprintf("truck-0417-%d.json", at.Unix()),
 			Data: fmt.Appendf(nil, format, 81000+i, at.Format("2006-01-02T15:04:05.000Z"), lat, lon, 80+r.IntN(30),
@@ -46,7 +47,8 @@ func Readings(first, n int) []File {
 // fifth of its size. Its name and content depend only on its number.
 func Logs(first, n int) []File {
 	const size = 100 << 10
-	quantities, payments := []int{1, 1, 1, 1, 2, 2, 3}, []string{"card", "card", "cash"}
+	quantities := []int{1, 1, 1, 1, 2, 2, 3}
+	payments := []string{"card", "card", "cash"}
 	files := make([]File, 0, n)
 	for i := first; i < first+n; i++ {
 		r := rand.New(rand.NewChaCha8(seedBytes(uint64(i))))

@@ -71,7 +71,8 @@ func (h *Holder) awaitReply() {
 func (p *Process) awaitReplies(n int) {
 	p.t.Helper()
 	nodetest.Within(p.t, WaitLimit, "the mock's reply", func() (bool, string) {
-		wasRunning, output := p.IsRunning(), p.Output()
+		wasRunning := p.IsRunning()
+		output := p.Output()
 		if !wasRunning {
 			p.t.Fatalf("%s has ended:\n%s", p.cmd, output)
 		}

@@ -33,7 +33,8 @@ func template(run string) (string, error) {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return "", fmt.Errorf("lock %s: %w", dir, err)
 	}
-	complete, partial := filepath.Join(dir, "template"), filepath.Join(dir, "partial")
+	complete := filepath.Join(dir, "template")
+	partial := filepath.Join(dir, "partial")
 	if _, err := os.Stat(complete); !errors.Is(err, fs.ErrNotExist) {
 		return complete, err
 	}
@@ -68,7 +69,8 @@ func removeLinks(dir string) error {
 // clone creates a prefix from the template. Programs and libraries become links, and other files are copied.
 func clone(template, dir string) error {
 	err := fs.WalkDir(os.DirFS(template), ".", func(name string, entry fs.DirEntry, err error) error {
-		from, to := filepath.Join(template, name), filepath.Join(dir, name)
+		from := filepath.Join(template, name)
+		to := filepath.Join(dir, name)
 		switch {
 		case err != nil:
 			return err

@@ -58,7 +58,8 @@ func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, 
 		c.AtStandIns, shared = h.queue.retention.countExcluded(s)
 	}
 	retained := max(0, delivered.Retained-c.AtStandIns)
-	c.Files, c.Delivered = d.Files+retained, retained+delivered.Released
+	c.Files = d.Files + retained
+	c.Delivered = retained + delivered.Released
 	return c, d.Shared + max(0, delivered.Shared-shared), err
 }
 

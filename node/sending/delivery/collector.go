@@ -73,7 +73,8 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 	}
 	if e.endpoint.Address != c.endpoint.Address || e.endpoint.Node != c.endpoint.Node { // another process
 		c.schedule.Recover()
-		c.failure, c.hasEarlierWatermarks = nil, false
+		c.failure = nil
+		c.hasEarlierWatermarks = false
 	}
 	if !c.listed || e.token != c.token { // the collector has returned to the table, or has a new token
 		c.schedule.RestartBackoff(now)
@@ -86,10 +87,12 @@ func (c *collector) setEntry(e tableEntry, open link.Opener, now time.Time) {
 // cluster has left the table too.
 func (c *collector) unlist(cl fsm.Cluster, now time.Time) {
 	if c.listed {
-		c.listed, c.unlistedSince = false, now
+		c.listed = false
+		c.unlistedSince = now
 	}
 	if cl.Name != "" {
-		c.mode, c.failoverAfter = routing.ModeOf(cl.Mode), failoverAfterOf(cl)
+		c.mode = routing.ModeOf(cl.Mode)
+		c.failoverAfter = failoverAfterOf(cl)
 	}
 }
 

@@ -51,7 +51,8 @@ func (d diagnosis) condition() spool.Condition {
 
 // sending returns the reason why the queue sends nothing, or why some files wait.
 func (d diagnosis) sending() spool.Condition {
-	q, period := d.q, d.q.env.period.Load()
+	q := d.q
+	period := d.q.env.period.Load()
 	switch state := q.stateLocked(); {
 	case state == StateGone:
 		return d.unlisted()
@@ -247,7 +248,8 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 
 // conditionLocked explains why files stay unassigned. The caller must hold the uploader's mutex.
 func (uq *unassignedQueue) conditionLocked(r *router, depth outbox.Depth) spool.Condition {
-	period, now := uq.env.period.Load(), time.Now()
+	period := uq.env.period.Load()
+	now := time.Now()
 	switch {
 	case uq.fault != nil:
 		return diskCondition(fmt.Errorf("cannot distribute files to the inboxes: %w", uq.fault), uq.env.outbox)

@@ -63,7 +63,8 @@ func (r *request) examineDiffering() {
 	var keys []string
 	for i, f := range r.Files {
 		if err := r.results[i].Err; errors.Is(err, outbox.ErrDiffers) || (f.mayHaveReceipt() && isDigestConflict(err)) {
-			suspects, keys = append(suspects, i), append(keys, r.keyOf(f))
+			suspects = append(suspects, i)
+			keys = append(keys, r.keyOf(f))
 		}
 	}
 	if len(suspects) == 0 {
@@ -72,7 +73,8 @@ func (r *request) examineDiffering() {
 	states, final := r.askStates(keys)
 	var conflicts []outbox.Receipt
 	for n, i := range suspects {
-		f, result := r.Files[i], &r.results[i]
+		f := r.Files[i]
+		result := &r.results[i]
 		differs := &differingError{cause: link.ErrorOf(result.Err).Err, state: states[n].State}
 		if isDigestConflict(result.Err) {
 			suggestsLateWriter := final && f.item.Size > 0 && !r.from.mayHaveRetained(f)

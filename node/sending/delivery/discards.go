@@ -38,7 +38,8 @@ func (d *discards) loop(collector *queue) {
 	env := collector.env
 	var backoff retry.Backoff
 	for {
-		at, ids := newJobsAt(collector), d.next()
+		at := newJobsAt(collector)
+		ids := d.next()
 		at.act(env.ctx, spool.JobDiscard, ids)
 		if at.isOlder() || !at.target.listed {
 			d.giveUp(at)

@@ -15,7 +15,8 @@ import (
 // cut then cannot damage a file that the collector has published. It costs no more than a sync after the receipt.
 func (r *request) syncAhead() {
 	if r.env.cfg.MaxAge <= 0 && r.expectsRetention() {
-		r.synced, r.storeErr = true, r.from.files.SyncContent(itemsOf(r.Files))
+		r.synced = true
+		r.storeErr = r.from.files.SyncContent(itemsOf(r.Files))
 	}
 }
 
@@ -39,7 +40,8 @@ func (r *request) storeReceipts() {
 	for i, f := range r.Files {
 		if receipt := &r.results[i].Receipt; r.retains(i) {
 			receipts = append(receipts, outbox.Receipt{Item: f.item, Size: receipt.Size, SHA256: receipt.SHA256})
-			items, highest = append(items, f.item), max(highest, f.item.ID.Seq)
+			items = append(items, f.item)
+			highest = max(highest, f.item.ID.Seq)
 		}
 	}
 	if len(items) == 0 {

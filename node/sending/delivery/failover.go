@@ -68,7 +68,8 @@ func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 			at = now.Add(retry.Poll.Limit()) // already due, but no collector could take it
 		}
 		if movable && (!ok || at.Before(first)) {
-			first, ok = at, true
+			first = at
+			ok = true
 		}
 	}
 	return first, ok

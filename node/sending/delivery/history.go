@@ -158,7 +158,8 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 func (r *recorder) move(ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string) (moved, left []outbox.Item, err error) {
 	recorded := withoutTrials(items)
 	moved, left, err = from.Move(ctx, items, to)
-	gone, renamed := without(recorded, left), withoutTrials(moved)
+	gone := without(recorded, left)
+	renamed := withoutTrials(moved)
 	r.record(history.Moved, from.Name(), gone, func(i int, e *history.Event) {
 		switch it := gone[i]; {
 		case len(renamed) > 0 && renamed[0].Name == it.Name && renamed[0].Size == it.Size:
@@ -169,7 +170,8 @@ func (r *recorder) move(ctx context.Context, from, to *outbox.Queue, items []out
 			e.Kind = history.Vanished
 			return
 		}
-		e.To, e.Reason = to.Name(), reason
+		e.To = to.Name()
+		e.Reason = reason
 	})
 	return moved, left, err
 }
@@ -185,7 +187,10 @@ func (r *recorder) reroute(ctx context.Context, o *outbox.Outbox, from *outbox.Q
 		return routed
 	})
 	if n > 0 {
-		r.record(history.Moved, from.Name(), without(items, left), func(_ int, e *history.Event) { e.To, e.Reason = to[e.Name], reasonOperator })
+		r.record(history.Moved, from.Name(), without(items, left), func(_ int, e *history.Event) {
+			e.To = to[e.Name]
+			e.Reason = reasonOperator
+		})
 	}
 	return n, left, err
 }
@@ -208,11 +213,15 @@ func (r *recorder) deadLetters(queue string, items []outbox.Item, reasons []outb
 	var causes []outbox.Reason
 	for i, it := range items {
 		if !isLeft[it.ID] {
-			dead, causes = append(dead, it), append(causes, reasons[i])
+			dead = append(dead, it)
+			causes = append(causes, reasons[i])
 		}
 	}
 	r.dead.Add(uint64(len(dead)))
-	r.record(history.SetAside, queue, dead, func(i int, e *history.Event) { e.Reason, e.Attempts = causes[i].Reason, causes[i].Attempts })
+	r.record(history.SetAside, queue, dead, func(i int, e *history.Event) {
+		e.Reason = causes[i].Reason
+		e.Attempts = causes[i].Attempts
+	})
 	for i, it := range dead {
 		if i == maxLoggedDeadLetters {
 			r.log.Error("more files became dead letters", "files", len(dead)-i, "code", causes[i].Code)

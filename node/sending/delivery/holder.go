@@ -129,7 +129,8 @@ func (q *queue) queryTarget() queryTarget {
 // rebooting. A collector that has returned is asked at once, because its inbox may be new.
 func (h *holder) setTarget(t queryTarget, now time.Time) {
 	if t.returns != h.target.returns && h.target.listed {
-		h.queryAt, h.quickRetries = now, retriesAfterReturn
+		h.queryAt = now
+		h.quickRetries = retriesAfterReturn
 		h.backoff.Reset()
 	}
 	if t.isLimited && t.isDraining && !h.target.isDraining {
@@ -178,7 +179,8 @@ func (h *holder) has(f *retainedFile) bool {
 
 // retain retains the files of a request whose receipts ask for it.
 func (h *holder) retain(r *request, items []outbox.Item, now time.Time) {
-	h.target.node, h.target.link = r.node, r.link
+	h.target.node = r.node
+	h.target.link = r.link
 	h.add(newRetainedFiles(h.from.files.Retain(items)), now)
 	if r.storeErr != nil {
 		h.unstored = unstored{err: r.storeErr, upTo: h.idOf(h.files[len(h.files)-1]), since: cmp.Or(h.unstoredSince(), now)}
@@ -199,7 +201,8 @@ func (h *holder) add(files []*retainedFile, now time.Time) {
 	for _, f := range files {
 		f.round = h.round
 		i, _ := h.search(h.idOf(f))
-		h.files, h.bytes = slices.Insert(h.files, i, f), h.bytes+f.Size()
+		h.files = slices.Insert(h.files, i, f)
+		h.bytes += f.Size()
 	}
 }
 
@@ -255,10 +258,12 @@ func (h *holder) setState(f *retainedFile, p spool.Processing) {
 // takeFinished removes and returns the files in a final state. An ordered queue finishes files only from its
 // front, so that a repeat is an unbroken sequence.
 func (h *holder) takeFinished() (finished []*retainedFile) {
-	n, ordered := 0, h.env.outbox.Ordered()
+	n := 0
+	ordered := h.env.outbox.Ordered()
 	for ; len(finished) < h.behind; n++ {
 		if f := h.files[n]; f.state().State.Final() {
-			finished, h.bytes = append(finished, f), h.bytes-f.Size()
+			finished = append(finished, f)
+			h.bytes -= f.Size()
 		} else if ordered {
 			break
 		}
@@ -266,9 +271,12 @@ func (h *holder) takeFinished() (finished []*retainedFile) {
 	kept := slices.DeleteFunc(h.files[:n], func(f *retainedFile) bool { return f.state().State.Final() })
 	copy(h.files[len(finished):], kept) // closes the gap without moving the later files
 	clear(h.files[:len(finished)])
-	h.files, h.behind = h.files[len(finished):], h.behind-len(finished)
+	h.files = h.files[len(finished):]
+	h.behind -= len(finished)
 	if len(h.files) == 0 {
-		h.files, h.leads = nil, nil // releases the backing array and ends the round
+		// releases the backing array and ends the round
+		h.files = nil
+		h.leads = nil
 	}
 	return finished
 }

@@ -146,7 +146,8 @@ func (q *queue) expire() {
 	q.mu.Unlock()
 	for _, f := range expired {
 		if f.code != codeMaxAge {
-			f.code, f.reason = codeMaxAge, expiredReason(maxAge, f.reason)
+			f.code = codeMaxAge
+			f.reason = expiredReason(maxAge, f.reason)
 		}
 	}
 	q.release(len(expired), q.dir.deadLetter(q.env.ctx, expired))
@@ -174,7 +175,8 @@ func (q *queue) load() {
 func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Context, int) ([]outbox.Item, error)) {
 	now := time.Now()
 	q.mu.Lock()
-	n, fixed := min(wanted(q.loaded), q.retention.roomLocked(q.loaded)), routing.IsAll(q.collector.mode)
+	n := min(wanted(q.loaded), q.retention.roomLocked(q.loaded))
+	fixed := routing.IsAll(q.collector.mode)
 	held := q.retention.holdsOrderLocked()
 	q.mu.Unlock()
 	if n == 0 || held || q.env.closing.Load() || now.Before(q.loadAt) {

@@ -140,7 +140,8 @@ func (s *search) bestCopy(file int) (best *queue, progress copyProgress) {
 	best = s.queue
 	for n, w := range s.workers {
 		if p := s.progressOf(n, file); p > progress {
-			best, progress = w, p
+			best = w
+			progress = p
 		}
 	}
 	return best, progress

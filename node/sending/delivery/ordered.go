@@ -24,10 +24,12 @@ func (r *router) chooseInOrder(cl fsm.Cluster, active []*queue, name string) *qu
 	if cl.Mode == fsm.ModeKey {
 		key = routing.KeyOf(cl, name)
 	}
-	best, highest := active[0], uint64(0)
+	best := active[0]
+	highest := uint64(0)
 	for _, q := range r.known[cl.Name] {
 		if s := routing.Score(q.id, key); s > highest && r.mayGetKey(q, active, key) {
-			best, highest = q, s
+			best = q
+			highest = s
 		}
 	}
 	return best

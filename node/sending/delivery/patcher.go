@@ -63,12 +63,14 @@ func (p *patcher) enqueue(queue string, files []*file) (t patchTurn) {
 			continue
 		}
 		if t.done == nil {
-			t.slots, t.done = map[*file]versions.Slot{}, make(chan struct{})
+			t.slots = map[*file]versions.Slot{}
+			t.done = make(chan struct{})
 		}
 		if earlier != nil && earlier != t.done {
 			t.earlier = append(t.earlier, earlier)
 		}
-		t.slots[f], p.last[s] = s, t.done
+		t.slots[f] = s
+		p.last[s] = t.done
 	}
 	return t
 }

@@ -147,7 +147,8 @@ func (h *holder) nextPause() time.Duration {
 
 // backOff is nextPause while no operator waits.
 func (h *holder) backOff() time.Duration {
-	near, e := h.target.link.Path().Near, h.failure
+	near := h.target.link.Path().Near
+	e := h.failure
 	isUnreachable := e != nil && e.Code == link.CodeUnreachable
 	switch {
 	case isUnreachable && (near || e.Cost == link.CostNone):
@@ -166,7 +167,8 @@ func (h *holder) backOff() time.Duration {
 // sample starts a round and returns its first files. Pending and failed files are sampled separately, so that
 // thousands of dead letters do not hide the few files that the consumer is working on.
 func (h *holder) sample() (files []*retainedFile) {
-	pending, failed := sampler{files: len(h.files) - h.behind - h.failed, size: distantSample}, sampler{files: h.failed, size: distantFailedSample}
+	pending := sampler{files: len(h.files) - h.behind - h.failed, size: distantSample}
+	failed := sampler{files: h.failed, size: distantFailedSample}
 	if h.target.link.Path().Near {
 		pending.size = nearSample - min(failed.files, nearSample/2)
 		failed.size = nearSample - min(pending.files, pending.size)
@@ -180,7 +182,8 @@ func (h *holder) sample() (files []*retainedFile) {
 			continue
 		}
 		if sampled := group.next(h.round); sampled {
-			files, f.round = append(files, f), h.round
+			files = append(files, f)
+			f.round = h.round
 		}
 	}
 	return files
@@ -192,7 +195,8 @@ type sampler struct{ files, size, index int }
 
 // next reports whether the round's sample includes the next file of the list.
 func (s *sampler) next(round uint32) bool {
-	i, stride := s.index, (s.files+s.size-1)/s.size
+	i := s.index
+	stride := (s.files + s.size - 1) / s.size
 	s.index++
 	return i%stride == int(round%uint32(stride)) || isPowerOfTwo(i+1) || isPowerOfTwo(s.files-i)
 }
@@ -205,7 +209,8 @@ func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
 func (h *holder) neighbors() (files []*retainedFile) {
 	add := func(f *retainedFile) {
 		if f.round != h.round && !f.state().State.Final() {
-			files, f.round = append(files, f), h.round
+			files = append(files, f)
+			f.round = h.round
 		}
 	}
 	next, _ := h.search(h.idOf(h.leads[0]))
@@ -268,7 +273,8 @@ func (h *holder) recordStates(files []*retainedFile, states []spool.Processing) 
 		if f.isMoving {
 			continue
 		}
-		was, is := f.state(), states[i]
+		was := f.state()
+		is := states[i]
 		if is.State == spool.ProcessingUnknown {
 			h.distrust = causeUnknown
 			continue

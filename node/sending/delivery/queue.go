@@ -188,7 +188,8 @@ func (q *queue) capacity(now time.Time, bulk, alone bool) (n int, fullness float
 	case !q.schedule.Health().OK():
 		return 1, 0
 	}
-	n, pace := q.capacityLocked(), q.schedule.Pace()
+	n = q.capacityLocked()
+	pace := q.schedule.Pace()
 	if bulk && n*4 < pace { // each move costs two syncs
 		return 0, 1
 	}

@@ -119,7 +119,8 @@ func (d *queueDir) takeDueRemovals() (files []*file) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.unremoved) > 0 && !time.Now().Before(d.removeAt) {
-		files, d.unremoved = d.unremoved, nil
+		files = d.unremoved
+		d.unremoved = nil
 	}
 	return files
 }
@@ -191,7 +192,8 @@ func (d *queueDir) deadLetter(ctx context.Context, files []*file) (kept []*file)
 func (d *queueDir) renew(ctx context.Context, files []*file) (renewed, failed []outbox.Item) {
 	items := itemsOf(files)
 	for i, f := range files {
-		items[i].Note, items[i].Released = &file{attempts: f.attempts}, false
+		items[i].Note = &file{attempts: f.attempts}
+		items[i].Released = false
 	}
 	renewed, failed, err := d.files.Move(ctx, items, d.files)
 	d.setFault(opRenew, err)

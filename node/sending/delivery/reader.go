@@ -76,7 +76,8 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 	release = func() { _ = src.Close() }
 	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
 		hasher := src.NewHasher()
-		o.Body, o.LateDigest = hasher, hasher.Sum
+		o.Body = hasher
+		o.LateDigest = hasher.Sum
 		return o, release, src.Unchanged()
 	}
 	o.Digest, err = r.hashLarge(ctx, f, src, mode)

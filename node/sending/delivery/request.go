@@ -181,7 +181,8 @@ func (r *request) summarize() schedule.Result {
 			summary.Files++
 			summary.Bytes += f.item.Size - f.patch.saved
 		} else if e := link.ErrorOf(err); !e.Local() {
-			failed, responded = true, responded || e.FileSpecific() || e.Code == link.CodeAtLimit
+			failed = true
+			responded = responded || e.FileSpecific() || e.Code == link.CodeAtLimit
 		}
 	}
 	summary.Failed = failed && !responded

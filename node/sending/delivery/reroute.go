@@ -68,7 +68,8 @@ func (r *reroute) batch(ctx context.Context, from *outbox.Queue, items []outbox.
 // mayOvertake reports whether a file with these recipients could overtake the files that are routed but not moved
 // yet. Only moves of the same kind keep their order.
 func (r *reroute) mayOvertake(to []intake.Recipient) bool {
-	hasDirect, hasAsNew := len(r.direct) > 0, len(r.asNew) > 0
+	hasDirect := len(r.direct) > 0
+	hasAsNew := len(r.asNew) > 0
 	switch len(to) {
 	case 0: // the file stays
 		return hasDirect || hasAsNew

@@ -205,7 +205,8 @@ func (r *Resend) isSending(before time.Time) bool {
 func poll(ctx context.Context, done func() bool, progress ResendProgress, reason string) error {
 	var backoff retry.Backoff
 	for began := time.Now(); !done(); {
-		delay, waited := backoff.Next(retry.Poll), time.Since(began)+time.Millisecond
+		delay := backoff.Next(retry.Poll)
+		waited := time.Since(began) + time.Millisecond
 		if waited > delay {
 			progress.Waiting(reason)
 		}

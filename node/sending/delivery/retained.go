@@ -155,7 +155,8 @@ func (q *queue) recoverFrom(h *holder) {
 		}
 	}
 	q.mu.Lock()
-	cause, name := h.distrust, h.name()
+	cause := h.distrust
+	name := h.name()
 	h.recoveries++
 	if cause == causeUnlisted {
 		h.recoveries = 0
@@ -259,7 +260,8 @@ func (rt *retention) countOutcomesLocked(changes []stateChange, now time.Time) {
 func (rt *retention) deadlineLocked() (first time.Time, ok bool) {
 	for _, h := range rt.holders {
 		if h.mayQuery() && (!ok || h.queryAt.Before(first)) {
-			first, ok = h.queryAt, true
+			first = h.queryAt
+			ok = true
 		}
 	}
 	return first, ok

@@ -48,7 +48,8 @@ func (rt *retention) statusLocked() Retained {
 		}
 		if h.failed > 0 && s.FailedName == "" {
 			f := h.files[slices.IndexFunc(h.files, func(f *retainedFile) bool { return f.state().State == spool.ProcessingFailed })]
-			s.FailedName, s.FailedReason = files.ItemOf(&f.RetainedFile).Name, f.state().Reason
+			s.FailedName = files.ItemOf(&f.RetainedFile).Name
+			s.FailedReason = f.state().Reason
 			s.FailedAt = h.to.id
 		}
 	}

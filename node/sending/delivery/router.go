@@ -138,10 +138,12 @@ func preferred(queues []*queue, key string, now time.Time) *queue {
 	if len(available) == 0 {
 		available = queues
 	}
-	best, highest := available[0], uint64(0)
+	best := available[0]
+	highest := uint64(0)
 	for _, q := range available { // unlike Prefer, this hashes each collector once
 		if s := routing.Score(q.id, key); s > highest {
-			best, highest = q, s
+			best = q
+			highest = s
 		}
 	}
 	return best

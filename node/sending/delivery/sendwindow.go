@@ -42,7 +42,8 @@ func (u *Uploader) periodAt(now time.Time) *sendPeriod {
 // sendWindowLoop opens and closes the send window until the uploader stops.
 func (u *Uploader) sendWindowLoop() {
 	for {
-		was, wait := u.period.Load(), windowCheckInterval
+		was := u.period.Load()
+		wait := windowCheckInterval
 		if !was.until.IsZero() {
 			wait = min(wait, time.Until(was.until.Round(0)))
 		}

@@ -59,7 +59,8 @@ func (q *queue) skip(ctx context.Context, skipped Skipped) error {
 		return cmp.Or(err, skipError("%s has left queue %s meanwhile", skipped.Name, message.Queue(q.name)))
 	}
 	f := newFile(items[0], time.Now())
-	f.code, f.reason = codeSkipped, "skipped by an operator"
+	f.code = codeSkipped
+	f.reason = "skipped by an operator"
 	if skipped.Reason != "" {
 		f.reason += "; last error: " + skipped.Reason
 	}

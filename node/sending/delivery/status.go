@@ -166,15 +166,18 @@ func (q *queue) status() QueueStatus {
 		AtLeastOnce: c.legacy,
 		Totals:      q.totals,
 	}
-	s.NodeName, s.Token = q.nodeNameLocked(), c.token
+	s.NodeName = q.nodeNameLocked()
+	s.Token = c.token
 	s.Totals.Failures = maps.Clone(s.Totals.Failures)
 	if q.dir != nil {
-		s.HasDirectory, s.Depth = true, q.dir.files.Depth()
+		s.HasDirectory = true
+		s.Depth = q.dir.files.Depth()
 		s.Late = q.lateLocked(s.Depth.Oldest)
 	}
 	s.Retained = q.retention.statusLocked()
 	d := diagnosis{q, s.Depth.Files}
-	s.Condition, s.Ordered = d.inOrder(d.condition()), q.env.outbox.Ordered()
+	s.Condition = d.inOrder(d.condition())
+	s.Ordered = q.env.outbox.Ordered()
 	if first, ok := q.firstLocked(); ok && first.blocks {
 		s.BlockedBy = first.item.Name
 	}

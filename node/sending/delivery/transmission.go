@@ -85,7 +85,8 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 	locate := patched.Patch.Locate
 	patched.Patch.Locate = func(offset int64) (int64, error) {
 		if offset > f.patch.offset {
-			f.patch.offset, f.patch.stalls = offset, 0
+			f.patch.offset = offset
+			f.patch.stalls = 0
 		}
 		return locate(offset)
 	}
@@ -114,7 +115,9 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 	f.patch.blockedWhole = second.Code == link.CodeUnderWay
 	isUnpublished := second.Outcome == link.Refused || second.Outcome == link.Transient
 	if first.Outcome == link.Unknown && isUnpublished {
-		second.Outcome, result.Err = link.Unknown, &second // the second failure must not hide the doubt
+		// the second failure must not hide the doubt
+		second.Outcome = link.Unknown
+		result.Err = &second
 	}
 	return result
 }
@@ -165,7 +168,8 @@ func (t *transmission) add(results []spool.Result) {
 		} else if e := *link.ErrorOf(result.Err); t.r.InOrder {
 			unsent = link.ErrBehind
 		} else if !e.FileSpecific() && e.Code != link.CodeSource {
-			e.Outcome, unsent = link.Refused, &e
+			e.Outcome = link.Refused
+			unsent = &e
 		}
 	}
 	t.local += time.Since(began)

@@ -89,7 +89,8 @@ func (t *triage) failed(f *file, e *link.Error, alone bool) (requeue bool) {
 	if isFinal := t.sortIfFinal(f, e); isFinal {
 		return false
 	}
-	collectorFails, unrelatedToFile := !t.schedule.Health().OK(), e.Unavailable() || e.Throttled()
+	collectorFails := !t.schedule.Health().OK()
+	unrelatedToFile := e.Unavailable() || e.Throttled()
 	specificToFile := !collectorFails || (alone && !unrelatedToFile)
 	switch {
 	case e.Code == link.CodeDigestMismatch:
@@ -128,7 +129,8 @@ func (t *triage) failedAtStandIn(f *file, e *link.Error, r *request) (requeue bo
 		t.unreadable(f, e.Err)
 		return false
 	}
-	f.code, f.reason = e.Code, e.Describe(r.receiverName()).String()
+	f.code = e.Code
+	f.reason = e.Describe(r.receiverName()).String()
 	f.obstacle = e.Obstacle
 	if isFinal := t.sortIfFinal(f, e); isFinal {
 		return false
@@ -182,7 +184,8 @@ func (t *triage) unreadable(f *file, err error) {
 		f.setDiffering(err)
 		t.dead = append(t.dead, f)
 	case f.damage != nil && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, outbox.ErrChanged)): // an operator is still restoring the content
-		f.code, f.reason = outbox.CodeCorrupt, f.damage.Error()
+		f.code = outbox.CodeCorrupt
+		f.reason = f.damage.Error()
 		t.dead = append(t.dead, f)
 	case errors.Is(err, fs.ErrNotExist):
 		t.vanished = append(t.vanished, f)
@@ -194,10 +197,12 @@ func (t *triage) unreadable(f *file, err error) {
 		f.damage = damage
 		t.dead = append(t.dead, f)
 	case corrupt:
-		f.code, f.reason = outbox.CodeCorrupt, damage.Error()+"; "+corruptDeadLetterRemedy(f.item)
+		f.code = outbox.CodeCorrupt
+		f.reason = damage.Error() + "; " + corruptDeadLetterRemedy(f.item)
 		t.dead = append(t.dead, f)
 	case disk.IsOwn(err):
-		f.code, f.reason = codeUnreadable, disk.ErrOwnFile.Error()+", and is never sent; remove this dead letter"
+		f.code = codeUnreadable
+		f.reason = disk.ErrOwnFile.Error() + ", and is never sent; remove this dead letter"
 		t.dead = append(t.dead, f)
 	case errors.Is(err, spool.ErrInUse):
 		f.code = link.CodeInUse

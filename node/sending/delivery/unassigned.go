@@ -45,9 +45,12 @@ func (uq *unassignedQueue) loop() {
 	uq.files.Return(first...)
 	var backoff retry.Backoff
 	for {
-		wake, files := uq.wake, uq.files.Wake()
+		wake := uq.wake
+		files := uq.files.Wake()
 		if uq.fault != nil { // only this loop changes it
-			wake, files = nil, nil // returned files would wake the loop at once
+			// returned files would wake the loop at once
+			wake = nil
+			files = nil
 		}
 		select {
 		case <-uq.env.ctx.Done():
@@ -63,7 +66,8 @@ func (uq *unassignedQueue) loop() {
 		if uq.inUseErr != nil {
 			uq.files.Return(uq.inUse...)
 			err = cmp.Or(err, uq.inUseErr)
-			uq.inUse, uq.inUseErr = nil, nil
+			uq.inUse = nil
+			uq.inUseErr = nil
 		}
 		uq.workMu.Unlock()
 		uq.uploader.setUnassignedFault(uq, err)
@@ -143,8 +147,10 @@ func (uq *unassignedQueue) moveTo(items []outbox.Item, to *queue) error {
 	}
 	moved, left, err := move(uq.env.ctx, items, files)
 	if errors.Is(err, spool.ErrInUse) && !uq.env.outbox.Ordered() {
-		uq.inUse, uq.inUseErr = append(uq.inUse, left...), err
-		left, err = nil, nil
+		uq.inUse = append(uq.inUse, left...)
+		uq.inUseErr = err
+		left = nil
+		err = nil
 	}
 	uq.files.Return(left...)
 	files.Return(moved...)

@@ -150,7 +150,8 @@ func (t *trials) haveResults() bool {
 func (t *trials) start(isWanted func(*obstacle) bool) (started []*obstacle) {
 	t.startMu.Lock()
 	defer t.startMu.Unlock()
-	q, dead := t.q, t.q.env.outbox.DeadLetters()
+	q := t.q
+	dead := t.q.env.outbox.DeadLetters()
 	if isAllowed, isHealthy := q.maySend(); !isAllowed || !isHealthy {
 		return nil
 	}

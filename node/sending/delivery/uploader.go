@@ -106,8 +106,10 @@ func (u *Uploader) Close(ctx context.Context) error {
 func (u *Uploader) SetRoutes(r Routes) {
 	u.outbox.SetUrgent(r.Urgent)
 	u.mu.Lock()
-	now, network := time.Now(), u.cfg.Network()
-	u.router.Routes, u.router.listed = r, map[fsm.ClusterName][]*queue{}
+	now := time.Now()
+	network := u.cfg.Network()
+	u.router.Routes = r
+	u.router.listed = map[fsm.ClusterName][]*queue{}
 	listed := map[*queue]bool{}
 	for name, cl := range r.Table.Clusters {
 		for _, c := range cl.Collectors {

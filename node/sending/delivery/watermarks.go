@@ -54,7 +54,8 @@ func (q *queue) startFinalWatermarks(ctx context.Context, group *errgroup.Group)
 // costs the collector some disk space.
 func (q *queue) sendWatermarks(ctx context.Context, watermarks []spool.Watermark) {
 	q.mu.Lock()
-	target, healthy := q.collector.link, q.collector.healthy()
+	target := q.collector.link
+	healthy := q.collector.healthy()
 	q.mu.Unlock()
 	if !healthy || q.worker.hasFollowUps() {
 		return

@@ -128,7 +128,8 @@ func (l *relayLink) sendBatch(ctx context.Context, offers []link.Offer) []spool.
 	sent := l.putBatch(ctx, supported)
 	for i := range results {
 		if results[i].Err == nil {
-			results[i], sent = sent[0], sent[1:]
+			results[i] = sent[0]
+			sent = sent[1:]
 		}
 	}
 	return results
@@ -160,7 +161,8 @@ func (l *relayLink) recordReceipt(r spool.Receipt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if r.Legacy != l.caps.Legacy { // other software than assumed
-		l.caps, l.identifiedAt = link.Capabilities{}, time.Time{}
+		l.caps = link.Capabilities{}
+		l.identifiedAt = time.Time{}
 	}
 	l.caps.Known = true
 	l.caps.Legacy = r.Legacy
@@ -170,7 +172,8 @@ func (l *relayLink) recordReceipt(r spool.Receipt) {
 // identifyCached is identify, unless the last response is younger than identityTTL.
 func (l *relayLink) identifyCached(ctx context.Context) (link.Capabilities, error) {
 	l.mu.Lock()
-	caps, fresh := l.caps, time.Since(l.identifiedAt) < identityTTL
+	caps := l.caps
+	fresh := time.Since(l.identifiedAt) < identityTTL
 	l.mu.Unlock()
 	if fresh && caps.Accepts == l.client.LastAcceptance(l.to) { // a copied directory may have asked since
 		return caps, nil

@@ -149,7 +149,8 @@ func (m *Monitor) compare(view fsm.View, keys string) (changed []string, saved t
 		return nil, latest.Saved
 	}
 	if m.digests == nil || m.index != view.Applied {
-		m.digests, m.index = digestsOf(view), view.Applied
+		m.digests = digestsOf(view)
+		m.index = view.Applied
 	}
 	m.digests[kindKeys] = keys
 	return slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return m.digests[kind] == latest.Digests[kind] }), latest.Saved

@@ -45,14 +45,17 @@ func arrivalOf(d httpapi.Delivery) arrival {
 	isFromOutbox := false
 	if id, err := spool.ParseID(d.ID); err == nil {
 		if at, ok := outbox.ClaimTime(id); ok {
-			a.taken, isFromOutbox = at, true
+			a.taken = at
+			isFromOutbox = true
 		}
 	}
 	a.content = fingerprintOf(0, [...]string{d.Cluster, d.Sender, d.Name, d.SHA256})
-	a.claim, a.earliest = fingerprintOf(a.content, history.ClaimOf(d.ID)), earlier(a.at, a.taken)
+	a.claim = fingerprintOf(a.content, history.ClaimOf(d.ID))
+	a.earliest = earlier(a.at, a.taken)
 	a.version = a.claim
 	if d.Modified != nil {
-		a.modified, a.version = *d.Modified, fingerprintOf(a.content, d.Modified.Unix())
+		a.modified = *d.Modified
+		a.version = fingerprintOf(a.content, d.Modified.Unix())
 	}
 	if d.Modified != nil && (isFromOutbox || a.flagged) { // other senders repeat a file only with the flag
 		a.earliest = earlier(a.earliest, a.modified)

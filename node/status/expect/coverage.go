@@ -60,7 +60,8 @@ func (c *coverage) addPage(member string, page httpapi.HistoryNode, since, now t
 // addGap records a gap that ends at the given time, unless a later gap is known.
 func (c *coverage) addGap(until time.Time, reason string) {
 	if until.After(c.gapUntil) {
-		c.gapUntil, c.gap = until, doubt{reason: reason, remedy: remedyGap}
+		c.gapUntil = until
+		c.gap = doubt{reason: reason, remedy: remedyGap}
 	}
 }
 
@@ -75,7 +76,8 @@ func (c *coverage) include(read coverage) {
 // finish records the end of a reading that began at the time now.
 func (c *coverage) finish(member, failure string, now time.Time) {
 	if failure == "" {
-		c.until, c.failure = now, doubt{}
+		c.until = now
+		c.failure = doubt{}
 		return
 	}
 	if !c.failure.exists() {
@@ -102,10 +104,12 @@ func (t *ruleTracker) coverageOf(required []string, now time.Time) evidence {
 	for i, id := range required {
 		c := t.read[id]
 		if c.failure.exists() && (!all.failure.exists() || c.until.Before(all.until)) {
-			all.until, all.failure = c.until, c.failure
+			all.until = c.until
+			all.failure = c.failure
 		}
 		if c.gapUntil.After(all.gapUntil) {
-			all.gapUntil, all.gap = c.gapUntil, c.gap
+			all.gapUntil = c.gapUntil
+			all.gap = c.gap
 		}
 		if i == 0 || c.began.Before(all.began) {
 			all.began = c.began

@@ -77,7 +77,8 @@ func (m *Monitor) Configure(expect []config.Expectation, hooks []config.Webhook)
 			next[i].result = m.entries[old].result
 		}
 	}
-	m.entries, m.settings = next, checksums(expect, hooks)
+	m.entries = next
+	m.settings = checksums(expect, hooks)
 	await.Signal(m.configured)
 }
 

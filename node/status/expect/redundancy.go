@@ -77,7 +77,8 @@ func expectDependence(all []memberSettings) dependence {
 				return isUnlisted || m.Expectations[name] != ""
 			})
 			if len(with) == 1 {
-				add, lacking = add.With("--expect", message.Word(holder.Expectations[name])), without
+				add = add.With("--expect", message.Word(holder.Expectations[name]))
+				lacking = without
 			}
 		}
 		if len(lacking) > 0 {

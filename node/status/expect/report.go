@@ -38,9 +38,11 @@ func (r rule) pending(waited time.Duration) result {
 }
 
 func (r rule) result(e httpapi.Expectation, c spool.Condition, deadline time.Time) result {
-	e.Name, e.Cluster = r.Name, r.Cluster
+	e.Name = r.Name
+	e.Cluster = r.Cluster
 	issue := health.Subject{Kind: health.KindExpect, Name: r.Name}.Issue("overdue", c)
-	issue.Files, issue.Deadline = len(e.Missing), deadline
+	issue.Files = len(e.Missing)
+	issue.Deadline = deadline
 	return result{e, issue}
 }
 
@@ -50,7 +52,8 @@ func (t *ruleTracker) report(v verdict, s scope, now time.Time) result {
 	var c spool.Condition
 	switch {
 	case len(v.missing) > 0:
-		e.State, c = httpapi.ExpectMissing, t.missingCondition(v, s)
+		e.State = httpapi.ExpectMissing
+		c = t.missingCondition(v, s)
 	case len(v.unknown) > 0:
 		e.State = httpapi.ExpectUnknown
 		c = spool.Stuck(spool.CodeExpect, fmt.Sprintf("cannot tell whether a %s%s: %s", t.arrival(), fromList(v.unknown, v.senders), v.doubt.reason), v.doubt.remedy)

@@ -141,7 +141,8 @@ func (v verdict) isOK() bool { return len(v.missing)+len(v.unknown) == 0 }
 
 // judge returns the verdict at the time now.
 func (t *ruleTracker) judge(now time.Time, s scope) (v verdict) {
-	start, known := t.start(now), t.coverageOf(s.required, now)
+	start := t.start(now)
+	known := t.coverageOf(s.required, now)
 	for _, from := range s.senders {
 		joined := from.joined
 		if from.name == anySender {
@@ -151,7 +152,8 @@ func (t *ruleTracker) judge(now time.Time, s scope) (v verdict) {
 			continue
 		}
 		v.senders++
-		files, deadline := *cmp.Or(t.files[from.name], &senderFiles{}), t.window.Closes
+		files := *cmp.Or(t.files[from.name], &senderFiles{})
+		deadline := t.window.Closes
 		if t.Every > 0 {
 			deadline = later(files.counted.latest, joined).Add(t.Every)
 		}

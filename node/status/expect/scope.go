@@ -45,7 +45,8 @@ type scope struct {
 
 // scopeOf returns the rule's scope in a network.
 func (r rule) scopeOf(net surroundings) (s scope) {
-	isMember, collects := map[string]bool{}, map[string]bool{}
+	isMember := map[string]bool{}
+	collects := map[string]bool{}
 	for _, m := range net.members {
 		isMember[m.NodeID] = true
 	}

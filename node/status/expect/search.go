@@ -54,7 +54,8 @@ type searchedHistory struct {
 
 // searchFirstArrivals reads all members back to the oldest candidate of the rules, and counts the first arrivals.
 func (r *round) searchFirstArrivals(ctx context.Context, all []*evaluation) {
-	first, since := firstArrivals{map[fingerprint]arrival{}, map[fingerprint]arrival{}}, r.now
+	first := firstArrivals{map[fingerprint]arrival{}, map[fingerprint]arrival{}}
+	since := r.now
 	for _, e := range all {
 		for _, files := range e.files {
 			for _, c := range files.candidates {

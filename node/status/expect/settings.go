@@ -125,13 +125,15 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 			return
 		}
 		if c.own.Expect == "" {
-			condition.Status, condition.Code = spool.StatusWaiting, spool.CodeSetting
+			condition.Status = spool.StatusWaiting
+			condition.Code = spool.CodeSetting
 		}
 		issue := health.Subject{Kind: health.KindNode, Name: self}.Issue("shared setting "+cause, condition)
 		issue.HidesAlarms = true
 		issues = append(issues, issue)
 	}
-	ofExpect, ofNotify := expectDependence(all), webhookDependence(all)
+	ofExpect := expectDependence(all)
+	ofNotify := webhookDependence(all)
 	inExpect := differs("expect", self, expect, ofExpect)
 	if now.Sub(c.differSince) >= rolloutGrace {
 		inExpect.Status = spool.StatusStuck

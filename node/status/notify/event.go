@@ -77,7 +77,8 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 		idReason := p.Reason
 		p.Condition = s.View.Condition(p.Condition)
 		o := observe(p.ID(node), p)
-		o.CollectorName, o.idReason = s.NameOf(p.Subject), idReason
+		o.CollectorName = s.NameOf(p.Subject)
+		o.idReason = idReason
 		all[o.ID] = o
 	}
 	for _, site := range s.Sites {
@@ -87,10 +88,13 @@ func observations(s *status.Snapshot, node string, silentAfter time.Duration) ma
 			continue
 		}
 		// While a site is silent, neither of its problems ends: it may still be stuck.
-		stuck, o := observe(digest(stuckCause), s.Problems[stuckCause]), observe(digest(silentCause), silent)
-		o.Status, o.Since = StatusSilent, site.SilentSince().UTC()
+		stuck := observe(digest(stuckCause), s.Problems[stuckCause])
+		o := observe(digest(silentCause), silent)
+		o.Status = StatusSilent
+		o.Since = site.SilentSince().UTC()
 		o.alarming = silent.Lasting && !site.CutOff && s.Time.Sub(site.SilentSince()) >= silentAfter
-		all[stuck.ID], all[o.ID] = stuck, o
+		all[stuck.ID] = stuck
+		all[o.ID] = o
 	}
 	return all
 }
@@ -124,7 +128,8 @@ func nameRecoveries(s *status.Snapshot, events []Event) []Event {
 	for i := range events {
 		if e := &events[i]; e.Status == StatusRecovered {
 			if e.CollectorName == "" {
-				e.CollectorName, e.Reason = s.NameOf(health.Subject{Kind: health.Kind(e.Kind), Name: e.Name}), e.currentReason(s.View)
+				e.CollectorName = s.NameOf(health.Subject{Kind: health.Kind(e.Kind), Name: e.Name})
+				e.Reason = e.currentReason(s.View)
 			}
 			e.Detail = nil
 		}

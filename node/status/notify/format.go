@@ -46,7 +46,8 @@ func formatOf(hook config.Webhook, u *url.URL) config.WebhookFormat {
 func encode(req *http.Request, hook config.Webhook, m Message) ([]byte, error) {
 	req.Header.Set("Content-Type", "application/json")
 	req.Header.Set("User-Agent", "bucket-relay")
-	format, limit := formatOf(hook, req.URL), maxTextBytes
+	format := formatOf(hook, req.URL)
+	limit := maxTextBytes
 	if format == config.FormatDiscord || strings.HasSuffix(strings.TrimSuffix(req.URL.Path, "/"), "/slack") { // Discord's URL for Slack's format
 		limit = discordChars - len(heading(m.Node)) - maxFrameBytes
 	}

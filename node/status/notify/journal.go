@@ -68,7 +68,8 @@ func (j *journal) last(id string) string {
 func (j *journal) observe(now time.Time, problems tracker, throttled bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.alarming, j.throttled = nil, throttled
+	j.alarming = nil
+	j.throttled = throttled
 	for id, p := range problems {
 		if p.phase != recovered && !p.restored && p.event.isOfNetwork() {
 			j.alarming = append(j.alarming, id)

@@ -85,7 +85,8 @@ func (n *Notifier) webhooks() []*webhook {
 // reconfigure stops the webhooks that have changed or moved, and starts the missing ones.
 func (n *Notifier) reconfigure(ctx context.Context, samples *status.Sampler) {
 	n.mu.Lock()
-	wanted, running := slices.Clone(n.wanted), n.running
+	wanted := slices.Clone(n.wanted)
+	running := n.running
 	n.mu.Unlock()
 	next := make([]*webhook, len(wanted))
 	for i, w := range running {

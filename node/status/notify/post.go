@@ -63,14 +63,16 @@ func post(ctx context.Context, transport http.RoundTripper, hook config.Webhook,
 	if err != nil {
 		return &failure{cause: "the message cannot be encoded: " + err.Error(), permanent: true}
 	}
-	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	req.Body = io.NopCloser(bytes.NewReader(body))
+	req.ContentLength = int64(len(body))
 	client := http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	resp, err := client.Do(req)
 	if err != nil {
 		return connectionFailure(err)
 	}
 	defer func() { _ = resp.Body.Close() }() // the status has arrived
-	via, f := proxyOf(transport, req), responseFailure(resp)
+	via := proxyOf(transport, req)
+	f := responseFailure(resp)
 	if response != nil {
 		*response = excerpt(resp.Body, &configured, via)
 	}
@@ -110,13 +112,16 @@ func connectionFailure(err error) *failure {
 	errno, isSystem := errors.AsType[syscall.Errno](err)
 	switch {
 	case errors.Is(err, proxy.ErrSetting): // the wrapped error names only the variable
-		cause, permanent = errors.Unwrap(err).Error(), true
+		cause = errors.Unwrap(err).Error()
+		permanent = true
 	case unresolved:
 		cause = "the host name cannot be resolved"
 	case unverified:
-		cause, permanent = "its TLS certificate is expired, is for another host, or has an issuer that this machine does not trust", true
+		cause = "its TLS certificate is expired, is for another host, or has an issuer that this machine does not trust"
+		permanent = true
 	case errors.Is(err, http.ErrSchemeMismatch):
-		cause, permanent = "the URL has https://, but the server does not use TLS", true
+		cause = "the URL has https://, but the server does not use TLS"
+		permanent = true
 	case errors.Is(err, context.DeadlineExceeded):
 		cause = fmt.Sprintf("there was no response within %s", postTimeout)
 	case isSystem:

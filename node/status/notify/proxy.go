@@ -51,11 +51,14 @@ func proxyFailure(via *url.URL, status int) *failure {
 	var why, remedy string
 	switch {
 	case status == http.StatusProxyAuthRequired && via.User == nil:
-		why, remedy = "it requires a user name and password", "add them to the proxy's URL in network.proxy or the environment"
+		why = "it requires a user name and password"
+		remedy = "add them to the proxy's URL in network.proxy or the environment"
 	case status == http.StatusProxyAuthRequired, status == http.StatusUnauthorized:
-		why, remedy = "it rejected the user name or password", "correct the proxy's URL in network.proxy or the environment"
+		why = "it rejected the user name or password"
+		remedy = "correct the proxy's URL in network.proxy or the environment"
 	case status == http.StatusForbidden, status == http.StatusMethodNotAllowed:
-		why, remedy = "it does not allow the webhook's host", "ask the proxy's operator to allow that host"
+		why = "it does not allow the webhook's host"
+		remedy = "ask the proxy's operator to allow that host"
 	default:
 		return &failure{cause: fmt.Sprintf("proxy %s cannot connect to the webhook's host (HTTP %d)", via.Host, status)}
 	}

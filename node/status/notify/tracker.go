@@ -78,20 +78,23 @@ func (t tracker) observe(now time.Time, current map[string]observation) {
 
 // seen records that the node still has the problem, or has it again.
 func (p *problem) seen(now time.Time, o observation) {
-	p.absent, p.restored = o.absent, false
+	p.absent = o.absent
+	p.restored = false
 	if !o.alarming {
 		return
 	}
 	isWorse := o.Status == StatusStuck && p.event.Status == StatusWarning
 	if p.known && (isWorse || o.Deadline.After(p.event.Deadline)) { // with a later deadline, another file is overdue
-		p.phase, p.entered = unreported, now
+		p.phase = unreported
+		p.entered = now
 	}
 	if p.known && o.Kind == string(health.KindSite) && o.Status == StatusStuck {
 		switch isNew := p.isNewCause(o); {
 		case p.phase == unreported && !isNew: // the pending cause is still to be sent
 			return
 		case p.phase != unreported && isNew:
-			p.phase, p.entered = unreported, now
+			p.phase = unreported
+			p.entered = now
 		}
 	}
 	if p.phase != reported { // a recovery repeats what was reported
@@ -100,9 +103,11 @@ func (p *problem) seen(now time.Time, o observation) {
 	}
 	switch {
 	case p.phase == recovered && p.known:
-		p.phase, p.entered = reported, now
+		p.phase = reported
+		p.entered = now
 	case p.phase == recovered:
-		p.phase, p.entered = unreported, now
+		p.phase = unreported
+		p.entered = now
 	}
 }
 
@@ -119,7 +124,8 @@ func (p *problem) ended(now time.Time) bool {
 		return now.Sub(p.entered) < maxRecoveryAge
 	}
 	if !p.restored || now.Sub(p.absent) >= restartGrace {
-		p.phase, p.entered = recovered, now
+		p.phase = recovered
+		p.entered = now
 	}
 	return true
 }
@@ -150,7 +156,8 @@ func (t tracker) delivered(events []Event) {
 			continue
 		}
 		p := t[e.ID]
-		p.phase, p.known = reported, true
+		p.phase = reported
+		p.known = true
 		if e.Kind == string(health.KindSite) {
 			p.causes = append(p.causes, e.siteCause())
 		}

@@ -111,14 +111,16 @@ func (w *webhook) pollPeers(ctx context.Context, now time.Time, leader string) p
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	responses, errs := make([]httpapi.Notified, len(peers)), make([]error, len(peers))
+	responses := make([]httpapi.Notified, len(peers))
+	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, peer := range peers {
 		wg.Go(func() { responses[i], errs[i] = peer.Notified(ctx, checksumOf(w.settings)) })
 	}
 	wg.Wait()
 
-	p, self := poll{alarmingAtPeers: map[string]bool{}}, w.n.cfg.Node
+	p := poll{alarmingAtPeers: map[string]bool{}}
+	self := w.n.cfg.Node
 	for i, peer := range peers {
 		if errors.Is(errs[i], httpapi.ErrNotFound) {
 			p.hasOlderLeader = p.hasOlderLeader || peer.Name == leader

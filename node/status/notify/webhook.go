@@ -128,7 +128,8 @@ func (w *webhook) recordFailure(now time.Time, f *failure) {
 }
 
 func (w *webhook) clearFailure() {
-	w.failingSince, w.nextAttempt = time.Time{}, time.Time{}
+	w.failingSince = time.Time{}
+	w.nextAttempt = time.Time{}
 	w.backoff.Reset()
 	w.issue.Store(nil)
 }

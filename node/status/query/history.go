@@ -56,7 +56,8 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		}
 		nodes = make([]httpapi.HistoryNode, 1+len(others))
 		sources = append(sources, h.sources(ctx, others, f, nodes)...)
-		names, collectors := h.NodeNames(), h.overview.cfg.Viewer.View().Names()
+		names := h.NodeNames()
+		collectors := h.overview.cfg.Viewer.View().Names()
 		isReceiver := receiverFilter(f.To, names)
 		for d := range mergeByTime(sources) {
 			isFiltered := oneIsEnough && d.RecordedBy != h.Name // by the server, which knows more names
@@ -195,7 +196,8 @@ func attribute(page *httpapi.HistoryPage, site network.Other) {
 			d.Sender = site.Name
 		}
 	}
-	page.Node.Name, page.Node.NodeID = site.Name, site.NodeID
+	page.Node.Name = site.Name
+	page.Node.NodeID = site.NodeID
 }
 
 // serverTimeout limits the check whether a server responds.

@@ -26,7 +26,8 @@ func pagedSource(page httpapi.HistoryPage, node *httpapi.HistoryNode, fetch func
 			addGap(node, page.Node.Gap)
 		}
 		if len(page.Deliveries) > 0 {
-			d, page.Deliveries = page.Deliveries[0], page.Deliveries[1:]
+			d = page.Deliveries[0]
+			page.Deliveries = page.Deliveries[1:]
 			return d, true
 		}
 		if node.Missed > 0 && len(node.Gaps) == 0 { // version 0.4.0 reports no periods

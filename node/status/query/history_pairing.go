@@ -36,7 +36,8 @@ func (p *pairing) add(d httpapi.Delivery, source int) {
 		p.held = append(p.held, heldDelivery{Delivery: &d})
 		return
 	}
-	key, lacksOutcome := keyOf(d, p.publicationOf(d, source)), d.Retained && d.Outcome == ""
+	key := keyOf(d, p.publicationOf(d, source))
+	lacksOutcome := d.Retained && d.Outcome == ""
 	if p.listed.add(key) {
 		p.held = append(p.held, heldDelivery{&d, key})
 		if lacksOutcome {
@@ -68,7 +69,8 @@ func (p *pairing) publicationOf(d httpapi.Delivery, source int) (n int) {
 func (p *pairing) release(limit int, yield func(httpapi.Delivery) bool) bool {
 	for len(p.held) > limit || (len(p.held) > 0 && p.waiting[p.held[0].key] == nil) {
 		first := p.held[0]
-		p.held[0], p.held = heldDelivery{}, p.held[1:]
+		p.held[0] = heldDelivery{}
+		p.held = p.held[1:]
 		delete(p.waiting, first.key)
 		if !yield(*first.Delivery) {
 			return false
@@ -99,7 +101,8 @@ func (s *recentSet) add(key deliveryKey) bool {
 		return false
 	}
 	if s.current == nil || len(s.current) >= recentDeliveries {
-		s.previous, s.current = s.current, map[deliveryKey]struct{}{}
+		s.previous = s.current
+		s.current = map[deliveryKey]struct{}{}
 	}
 	s.current[key] = struct{}{}
 	return true

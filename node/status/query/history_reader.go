@@ -53,7 +53,8 @@ func (r HistoryReader) Page(ctx context.Context, f httpapi.HistoryFilter, after 
 	case errors.Is(err, history.ErrCursor):
 		return out, fmt.Errorf("%w: after: want the field next of the previous page", httpapi.ErrInvalid)
 	case err != nil:
-		out.Node.Gap, page.Next = "cannot read its history: "+err.Error(), ""
+		out.Node.Gap = "cannot read its history: " + err.Error()
+		page.Next = ""
 	case page.Overtaken:
 		out.Node.Gap = "removed its oldest events while they were being listed"
 	case after == "" && !page.FromStart:
@@ -107,7 +108,8 @@ func setOutcome(d *httpapi.Delivery, delivered, latest history.Event) {
 	case latest.Kind == history.Delivered && latest.Queue == delivered.Queue && latest.At.Equal(delivered.At):
 		d.Outcome = httpapi.OutcomePending
 	case latest.Kind == history.Delivered && !latest.Repeated:
-		d.Outcome, d.OutcomeTime = httpapi.OutcomeRedelivered, bound(latest.At)
+		d.Outcome = httpapi.OutcomeRedelivered
+		d.OutcomeTime = bound(latest.At)
 	default:
 		d.Outcome = httpapi.OutcomeUnknown
 	}
@@ -155,7 +157,8 @@ func (r HistoryReader) deliveryOf(e history.Event, names map[string]string) http
 		d.Receiver = names[e.Peer]
 	}
 	if e.Kind == history.Received {
-		d.Receiver, d.ReceiverID = r.Name, r.NodeID
+		d.Receiver = r.Name
+		d.ReceiverID = r.NodeID
 		d.Sender = e.SenderName(names)
 		d.SenderVerified = e.Verified
 		d.Token = e.Token

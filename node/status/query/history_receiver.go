@@ -83,7 +83,8 @@ func historyPage(ctx context.Context, c *httpapi.Client, f *httpapi.HistoryFilte
 // receiversAmong returns the sites that the filter To may select.
 func (h *History) receiversAmong(sites []network.Other, to string) []network.Other {
 	_, word := httpapi.CutCollectorArgument(to)
-	isNode, owner := nodeFilter(word, h.NodeNames()), h.overview.cfg.Viewer.View().Names().Node(word)
+	isNode := nodeFilter(word, h.NodeNames())
+	owner := h.overview.cfg.Viewer.View().Names().Node(word)
 	return slices.DeleteFunc(sites, func(s network.Other) bool { return !isNode(s.Name) && s.Name != owner && s.KnownBy != word })
 }
 

@@ -83,7 +83,8 @@ func (h *History) namedSites(collecting []network.Other, names []string) (named 
 		site, listed := findSite(sites, name)
 		other := siteAsNode(site)
 		if i := slices.IndexFunc(collecting, func(o network.Other) bool { return o.NodeID == name }); i >= 0 {
-			other, listed = collecting[i], true
+			other = collecting[i]
+			listed = true
 		}
 		switch {
 		case name == httpapi.AllSites:

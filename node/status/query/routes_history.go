@@ -79,7 +79,8 @@ func serveHistory(deliveries func(context.Context, httpapi.HistoryFilter) (iter.
 		default:
 			return admin.BadQuery("format %.40q: want json, csv or excel", q.Get("format"))
 		}
-		flusher, flushed := http.NewResponseController(w), time.Time{}
+		flusher := http.NewResponseController(w)
+		flushed := time.Time{}
 		_ = flusher.Flush() // the client's timeout ends with the header
 		all, nodes := deliveries(r.Context(), f)
 		for d := range all {
@@ -87,7 +88,9 @@ func serveHistory(deliveries func(context.Context, httpapi.HistoryFilter) (iter.
 				return nil // the client has disconnected
 			}
 			if time.Since(flushed) >= historyFlushInterval {
-				_, flushed = flusher.Flush(), time.Now() // the next write reports an error
+				// the next write reports an error
+				_ = flusher.Flush()
+				flushed = time.Now()
 			}
 		}
 		covered := nodes()

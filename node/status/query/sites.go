@@ -52,7 +52,9 @@ func withInvolvedSites(t httpapi.Trace, sites []httpapi.Site, named string) []ht
 			continue
 		case s.Token != "": // it may have a tunnel
 			why = "the site was not queried; if it sent the file, repeat the trace with `--site " + s.Name + "`"
-			unrelated[s.NodeID], listed[s.NodeID] = true, false // replaces the entry that its collectors have caused
+			// replaces the entry that its collectors have caused
+			unrelated[s.NodeID] = true
+			listed[s.NodeID] = false
 		}
 		if !listed[s.NodeID] {
 			added = append(added, httpapi.TracedNode{Name: s.Name, NodeID: s.NodeID, Error: why})
@@ -67,7 +69,8 @@ func addSiteReports(t *httpapi.Trace, sites []httpapi.Site, named string) {
 	var first, others []httpapi.Site
 	isMentioned := mentionsOf(*t)
 	for _, s := range sites {
-		s.Spools, s.Sends = nil, nil
+		s.Spools = nil
+		s.Sends = nil
 		s.Stages = nil
 		if s.NodeID == named {
 			first = append(first, s)

@@ -32,8 +32,10 @@ func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
 			continue // the page lists it by its last report
 		}
 		report := resp.value
-		report.Name, report.NodeID = cmp.Or(report.Name, resp.Name), cmp.Or(resp.NodeID, report.NodeID)
-		report.Error, report.NotQueryable = resp.failure(), resp.KnownBy != ""
+		report.Name = cmp.Or(report.Name, resp.Name)
+		report.NodeID = cmp.Or(resp.NodeID, report.NodeID)
+		report.Error = resp.failure()
+		report.NotQueryable = resp.KnownBy != ""
 		render(view.Of(report.Name), &report)
 		all = append(all, report)
 	}

@@ -18,7 +18,8 @@ func nameCollectors(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 	}
 	for i := range t.Steps {
 		s := &t.Steps[i]
-		s.CollectorName, s.ToName = cmp.Or(names.OfQueue(s.Queue), s.CollectorName), cmp.Or(names.OfQueue(s.To), s.ToName)
+		s.CollectorName = cmp.Or(names.OfQueue(s.Queue), s.CollectorName)
+		s.ToName = cmp.Or(names.OfQueue(s.To), s.ToName)
 		// The peer of a delivery is right even if the collector has since been removed or passed to another node.
 		if cluster, id, _ := strings.Cut(s.Queue, "@"); hasReceivingPeer(*s) && s.Peer != names.Node(id) {
 			if isNode[s.Peer] {
@@ -67,7 +68,8 @@ func hasReceivingPeer(s httpapi.Step) bool {
 
 // nameRecipients names the collectors that the summary lists, and marks those on silent or revoked sites.
 func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpapi.Site) {
-	byName, clusters := map[string]*httpapi.Site{}, map[string]bool{}
+	byName := map[string]*httpapi.Site{}
+	clusters := map[string]bool{}
 	for i, s := range sites {
 		byName[s.Name] = &sites[i]
 	}
@@ -78,7 +80,8 @@ func nameRecipients(t httpapi.Trace, names httpapi.CollectorNames, sites []httpa
 	}
 	setName := func(r *httpapi.Recipient) {
 		cluster, id, _ := strings.Cut(r.Queue, "@")
-		name, node := names.OfQueue(r.Queue), names.Node(id)
+		name := names.OfQueue(r.Queue)
+		node := names.Node(id)
 		switch {
 		case id == "":
 			r.Name = "any inbox of " + cluster
@@ -123,7 +126,8 @@ func withoutBroadcast(t httpapi.Trace, sites []httpapi.Site) httpapi.Trace {
 	if t.Summary == nil {
 		return t
 	}
-	recipients, rest := httpapi.Trace{}, httpapi.Trace{Nodes: t.Nodes}
+	recipients := httpapi.Trace{}
+	rest := httpapi.Trace{Nodes: t.Nodes}
 	for _, s := range t.Steps {
 		if slices.Contains(inboxSteps, s.Step) || s.Queue == "" {
 			rest.Steps = append(rest.Steps, s)
@@ -131,7 +135,8 @@ func withoutBroadcast(t httpapi.Trace, sites []httpapi.Site) httpapi.Trace {
 			recipients.Steps = append(recipients.Steps, s)
 		}
 	}
-	isRecipient, found := mentionsOf(recipients), 0
+	isRecipient := mentionsOf(recipients)
+	found := 0
 	for _, s := range sites {
 		if isRecipient(s) {
 			found++

@@ -85,7 +85,8 @@ func (o *Overview) traceSites(ctx context.Context, t *httpapi.Trace, q httpapi.T
 		if len(next) == 0 {
 			break
 		}
-		nodes, found := make([]httpapi.TracedNode, len(next)), make([]httpapi.Trace, len(next))
+		nodes := make([]httpapi.TracedNode, len(next))
+		found := make([]httpapi.Trace, len(next))
 		var wg sync.WaitGroup
 		for i, s := range next {
 			wg.Go(func() { nodes[i], found[i] = o.traceSite(ctx, q, s) })
@@ -135,7 +136,8 @@ func (o *Overview) traceSite(ctx context.Context, q httpapi.TraceQuery, site htt
 	if i := slices.IndexFunc(resp.value.Nodes, func(n httpapi.TracedNode) bool { return n.NodeID == site.NodeID }); i >= 0 {
 		node = resp.value.Nodes[i]
 	}
-	node.Name, node.NodeID = site.Name, site.NodeID
+	node.Name = site.Name
+	node.NodeID = site.NodeID
 	if resp.err != nil {
 		node.Error = resp.failure()
 	}

@@ -234,7 +234,8 @@ func (r *runner) moveFailedInput(in *input, v verdict, end commandResult, log *c
 // chooseMove sets the outcome of an unsuccessful attempt, and returns the function that moves the input.
 func (r *runner) chooseMove(in *input, v verdict, end commandResult, log *command.Log, res *Result) func() error {
 	makeDeadLetter := func(why Why) func() error {
-		res.Outcome, res.Why = DeadLettered, why.Reason
+		res.Outcome = DeadLettered
+		res.Why = why.Reason
 		return func() error { return r.store.makeDeadLetter(in, why, log.Text()) }
 	}
 	if end.ran && in.hasChanged() {
@@ -254,7 +255,8 @@ func (r *runner) chooseMove(in *input, v verdict, end commandResult, log *comman
 		return makeDeadLetter(Why{Code: codeOf(end), Reason: res.Why, Tries: in.try})
 	}
 	to, pause := r.nextTry(in, v)
-	res.Outcome, res.NextS = Retry, pause.Seconds()
+	res.Outcome = Retry
+	res.NextS = pause.Seconds()
 	return func() error { return r.store.postpone(in, to) }
 }
 
@@ -297,14 +299,17 @@ func (r *runner) nextTry(in *input, v verdict) (backoffDir, time.Duration) {
 	if in.isEarly() && (v == verdictFailed || v == verdictTempFailure) {
 		return in.regularDir, max(0, time.Until(time.Unix(in.regularDir.due, 0)))
 	}
-	tries, waits := in.try, in.waits+1
+	tries := in.try
+	waits := in.waits + 1
 	pause := r.cfg.seams.backoff(waits)
 	switch v {
 	case verdictTempFailure:
-		tries, waits = in.try-1, min(waits, max(in.waits, maxTempFailWaits))
+		tries = in.try - 1
+		waits = min(waits, max(in.waits, maxTempFailWaits))
 		pause = r.cfg.seams.backoff(waits)
 	case verdictBlocked, verdictUndecided: // pauseAll limits the rate of attempts, so the shortest backoff is enough
-		tries, waits = in.try-1, in.waits
+		tries = in.try - 1
+		waits = in.waits
 		pause = r.cfg.seams.backoff(1)
 	}
 	return backoffDirAfter(pause, tries, waits), pause

@@ -32,7 +32,8 @@ func parseBackoffDir(text string) (s backoffDir, ok bool) {
 // backoffDirAfter returns the backoff directory for a backoff that starts now. Long backoffs are rounded up so that
 // files share a directory.
 func backoffDirAfter(pause time.Duration, tries, waits int) backoffDir {
-	due, step := time.Now().Add(pause).Unix(), int64(1)
+	due := time.Now().Add(pause).Unix()
+	step := int64(1)
 	for step < int64(pause/time.Second)/16 {
 		step *= 2
 	}
@@ -76,7 +77,8 @@ func (l *backoffQueue) load() error {
 	l.inUseUntil = map[backoffDir]int64{}
 	return disk.Each(l.dir, func(e disk.Entry) error {
 		if s, ok := parseBackoffDir(e.Name); ok {
-			l.dirs[s], l.inherited[s] = true, true
+			l.dirs[s] = true
+			l.inherited[s] = true
 		}
 		return nil
 	})
@@ -94,7 +96,8 @@ func (l *backoffQueue) next(now time.Time) (first backoffDir, firstDue int64, ok
 		due = max(due, l.inUseUntil[s])
 		isEarlier := due < firstDue || (due == firstDue && s.due < first.due)
 		if !ok || isEarlier {
-			first, firstDue = s, due
+			first = s
+			firstDue = due
 			ok = true
 		}
 	}
@@ -235,7 +238,8 @@ func (l *backoffQueue) read(now time.Time) (found bool, err error) {
 				l.drop(first)
 				return false, err
 			}
-			l.open, l.openName = disk.NewTree(dir), first
+			l.open = disk.NewTree(dir)
+			l.openName = first
 		}
 		list, err := l.open.List()
 		if err != nil {

@@ -28,7 +28,8 @@ type BlockedKeys struct {
 
 func (b *BlockedKeys) add(front numberedFile, files int) {
 	if b.Keys == 0 || front.name < b.Front {
-		b.Front, b.Key = front.name, front.key
+		b.Front = front.name
+		b.Key = front.key
 	}
 	b.Keys++
 	b.Files += files

@@ -207,13 +207,15 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 	for _, f := range batch {
 		state, checkErr := stages.stateOf(f.note.detail, f.id)
 		if checkErr != nil {
-			waiting, err = append(waiting, f), checkErr
+			waiting = append(waiting, f)
+			err = checkErr
 			continue
 		}
 		isCurrent, checkErr := c.updateNote(&f, state)
 		switch {
 		case checkErr != nil:
-			waiting, err = append(waiting, f), checkErr
+			waiting = append(waiting, f)
+			err = checkErr
 		case state == outputLeft:
 			left = append(left, f)
 		case isCurrent:
@@ -228,7 +230,8 @@ func (c *chain) check(batch []followed) (waiting []followed, err error) {
 	}
 	for _, f := range left {
 		if removeErr := removeLeftLinks(stages.get(f.note.detail).dir, f.id); removeErr != nil {
-			waiting, err = append(waiting, f), removeErr
+			waiting = append(waiting, f)
+			err = removeErr
 		}
 	}
 	return waiting, err

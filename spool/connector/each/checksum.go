@@ -60,7 +60,8 @@ func checksumOf(f disk.File, isSample bool) (checksum, error) {
 		content = io.MultiReader(io.NewSectionReader(f, 0, sampleBytes), io.NewSectionReader(f, max(0, st.Size-sampleBytes), sampleBytes))
 		suffix = fmt.Sprintf("-%x", uint64(st.MTime.UnixNano()))
 	}
-	buf, h := hashBuffers.Get().(*[128 << 10]byte), crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	buf := hashBuffers.Get().(*[128 << 10]byte)
+	h := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	defer hashBuffers.Put(buf)
 	_, err = io.CopyBuffer(h, content, buf[:])
 	return checksum(fmt.Sprintf("%x-%08x%s", st.Size, h.Sum32(), suffix)), err

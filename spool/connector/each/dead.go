@@ -211,13 +211,15 @@ func (a DeadLetters) walk(ctx context.Context, visit func(journalDirs, Dead) err
 		if errors.Is(err, fs.ErrNotExist) { // removed concurrently
 			return ctx.Err()
 		}
-		one.Size, one.Why = st.Size, readWhy(d.dead, one.ID, name)
+		one.Size = st.Size
+		one.Why = readWhy(d.dead, one.ID, name)
 		if one.At.IsZero() { // the reason file cannot be read
 			one.At = st.MTime.UTC()
 		}
 		if st.Mode.Type() == fs.ModeSymlink {
 			target, _ := d.dead.Readlink(e.Name) // format version 1 allows other links
-			one.Size, one.lost = 0, spool.TrackingIDOf(target)
+			one.Size = 0
+			one.lost = spool.TrackingIDOf(target)
 		}
 		if workName(one.Path) == name {
 			one.Name = one.Path

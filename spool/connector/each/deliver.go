@@ -173,7 +173,8 @@ func describe(ctx context.Context, path string, content disk.File) (*remote.File
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			buf, h := hashBuffers.Get().(*[128 << 10]byte), sha256.New()
+			buf := hashBuffers.Get().(*[128 << 10]byte)
+			h := sha256.New()
 			defer hashBuffers.Put(buf)
 			_, err := io.CopyBuffer(h, f.Part(i), buf[:])
 			h.Sum(f.Digests[i][:0])
@@ -236,7 +237,8 @@ func (r *runner) recordCheck(res Result) {
 	case r.check == checkNeeded:
 		r.check = checked
 	default:
-		r.check, r.isPaused = checked, false
+		r.check = checked
+		r.isPaused = false
 		r.status.set(&r.blocker, connector.Blocker{})
 	}
 }

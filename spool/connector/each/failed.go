@@ -266,7 +266,8 @@ func (r *runner) openRetryStatus() error {
 // firstFailure estimates from their backoffs when the files of a backoff directory first failed,
 // so that a restart does not reset their age.
 func (r *runner) firstFailure(s backoffDir) time.Time {
-	first, now := time.Unix(s.due, 0), time.Now()
+	first := time.Unix(s.due, 0)
+	now := time.Now()
 	for waits := range min(s.waits, r.cfg.Tries+maxTempFailWaits) {
 		first = first.Add(-r.cfg.seams.backoff(waits + 1))
 	}
@@ -279,7 +280,8 @@ func (r *runner) firstFailure(s backoffDir) time.Time {
 func (r *runner) writeRetryStatus() {
 	s := r.failed.status()
 	if s.Files > 0 && r.cfg.To == nil {
-		s.IsCommand, s.LogCommand = true, r.cfg.Service.LogCommand
+		s.IsCommand = true
+		s.LogCommand = r.cfg.Service.LogCommand
 	}
 	if err := connector.WriteReport(r.store.each, retriesFile, s); err != nil {
 		r.reportOnce("cannot report the failed attempts to the node: "+err.Error(), retriesFile)

@@ -39,9 +39,11 @@ func (k keyRule) parse(name, sender string) (f numberedFile, ok bool) {
 	switch {
 	case !k.bySender:
 	case k.pattern == nil:
-		f.key, f.sender = sender, sender
+		f.key = sender
+		f.sender = sender
 	default:
-		f.key, f.sender = sender+"/"+f.key, sender
+		f.key = sender + "/" + f.key
+		f.sender = sender
 	}
 	return f, ok
 }

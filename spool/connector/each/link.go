@@ -155,7 +155,8 @@ func (o *output) linkFirst(dir disk.Dir, name string) error {
 	if o.followedID == "" {
 		return nil
 	}
-	stage, link := o.outbox.Stage, linkName(o.followedID)
+	stage := o.outbox.Stage
+	link := linkName(o.followedID)
 	err := dir.Link(name, stage, link)
 	if !errors.Is(err, fs.ErrExist) {
 		return err

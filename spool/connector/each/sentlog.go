@@ -177,7 +177,8 @@ func (l *sentLog) rewriteLocked() (err error) {
 	if l.file != nil {
 		_ = l.file.Close() // its content is being replaced
 	}
-	l.file, l.lines = nil, len(l.records)
+	l.file = nil
+	l.lines = len(l.records)
 	if len(l.records) == 0 {
 		return errors.Join(disk.RemoveIfExists(l.dir, sentLogFile), l.dir.Sync())
 	}

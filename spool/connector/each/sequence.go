@@ -192,7 +192,8 @@ func (s *sequence) merge(files []numberedFile) {
 		}
 	}
 	slices.SortFunc(files, byNumber)
-	s.size, s.heads = 0, nil
+	s.size = 0
+	s.heads = nil
 	for _, f := range files {
 		s.add(f)
 	}
@@ -249,7 +250,8 @@ func (s *sequence) mayRetry(f numberedFile) bool {
 // finish ends the attempt of a key. If the file has failed, it must already be in failedByKey.
 func (s *sequence) finish(key string) {
 	delete(s.running, key)
-	q, blockedFrom := s.queues[key], s.blockedFrom(key)
+	q := s.queues[key]
+	blockedFrom := s.blockedFrom(key)
 	if q == nil {
 		return
 	}

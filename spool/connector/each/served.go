@@ -163,7 +163,8 @@ func (t *tallyWriter) write() error {
 	for path, arrived := range t.arrivals {
 		winsTie := arrived.Equal(next.Arrived) && path < oldest
 		if oldest == "" || arrived.Before(next.Arrived) || winsTie {
-			oldest, next.Arrived = path, arrived
+			oldest = path
+			next.Arrived = arrived
 		}
 	}
 	if oldest != "" {

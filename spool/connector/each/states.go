@@ -27,7 +27,8 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 	j := journalView{inbox: disk.NewTree(inbox)}
 	defer func() {
 		if err = errors.Join(err, j.close()); err != nil {
-			states, err = nil, fmt.Errorf("read the journal of `bucket-relay each`: %w", withPermissionRemedy(err))
+			states = nil
+			err = fmt.Errorf("read the journal of `bucket-relay each`: %w", withPermissionRemedy(err))
 		}
 	}()
 	if err := j.open(inbox); err != nil {
@@ -79,7 +80,8 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 		}
 	}
 	j.tries = sub(each, tryDir)
-	j.firstTry, j.notes = sub(j.tries, "1"), sub(each, notesDir)
+	j.firstTry = sub(j.tries, "1")
+	j.notes = sub(each, notesDir)
 	return err
 }
 

@@ -231,7 +231,8 @@ func readID(each disk.Dir) (id spool.SpoolID, current bool, err error) {
 func loadID(each disk.Dir) (spool.SpoolID, error) {
 	id, current, err := readID(each)
 	if errors.Is(err, fs.ErrNotExist) {
-		id, err = spool.NewSpoolID(), nil
+		id = spool.NewSpoolID()
+		err = nil
 	}
 	if err != nil || current {
 		return id, err

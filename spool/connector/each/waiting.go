@@ -112,7 +112,8 @@ func (c *chain) reportWaiting() (w WaitingOutputs) {
 // diagnoseIfDue finds out why the oldest output is overdue, and reports each cause once. checkErr is the
 // error of the last check of the links.
 func (c *chain) diagnoseIfDue(ctx context.Context, checkErr error) {
-	d, began := &c.diagnosis, time.Now()
+	d := &c.diagnosis
+	began := time.Now()
 	f, _ := c.oldest()
 	if !connector.IsOverdue(f.since) {
 		*d = diagnosis{heldAt: d.heldAt}

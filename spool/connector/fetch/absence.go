@@ -62,7 +62,9 @@ func (f *fetcher) recordMissing(missing []*record, now int64) {
 	if len(missing) == 0 {
 		return
 	}
-	lacked, listed := map[string]int{}, map[string]int{} // by directory
+	// by directory
+	lacked := map[string]int{}
+	listed := map[string]int{}
 	for name, r := range f.ledger.records {
 		if r.nameListed == f.listing.number {
 			listed[path.Dir(name)]++
@@ -136,7 +138,8 @@ func (f *fetcher) confirmFetched(ctx context.Context) error {
 		return nil
 	}
 	f.forgetConsumed()
-	fetched, dirs := map[string]*record{}, map[string]bool{}
+	fetched := map[string]*record{}
+	dirs := map[string]bool{}
 	for name, c := range f.listing.fresh {
 		if r := f.ledger.records[name]; r != nil && r.state == published && r.confirmedAt == 0 && r.covers(c.Version, true) {
 			fetched[name] = r

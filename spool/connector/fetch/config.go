@@ -177,7 +177,8 @@ func (c Config) moveToInSource() (moveTarget, error) {
 	} else {
 		_, source, _ = strings.Cut(source, "/")
 	}
-	source, target := path.Join("/", source), path.Clean(c.MoveTo)
+	source = path.Join("/", source)
+	target := path.Clean(c.MoveTo)
 	if !path.IsAbs(target) {
 		target = path.Join(source, target)
 	} else if c.Subdirectories && strings.HasPrefix(source+"/", "/~/") {

@@ -98,7 +98,8 @@ func (f deadFile) describe(dir disk.Dir, e manifestEntry, size int64) DeadLetter
 	d.ID.Seq = uint64(f.at)
 	d.Reason = fmt.Sprintf("%s; it has %d of the %d bytes that %s has listed", deadReasons[f.cause], size, e.Size, e.source)
 	if spool.CheckPath(e.Name) != nil {
-		d.Name, d.Reason = "unknown-"+f.id, deadReasons[f.cause]+"; its name was not recorded"
+		d.Name = "unknown-" + f.id
+		d.Reason = deadReasons[f.cause] + "; its name was not recorded"
 	}
 	id := message.Word(d.ID.String())
 	d.Remedy = message.Format("check %s on %s, and ask the partner to send the file again if it is incomplete; %s publishes it as it is",

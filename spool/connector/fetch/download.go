@@ -150,7 +150,8 @@ func (d *download) resume() error {
 	if err != nil {
 		return err
 	}
-	d.file, d.written = file, min(d.staged.synced, file.Opened().Size)
+	d.file = file
+	d.written = min(d.staged.synced, file.Opened().Size)
 	d.syncsTo = d.written
 	return file.Truncate(d.written) // a power cut may have left zeros after that offset
 }
@@ -252,7 +253,8 @@ func (d *download) makeDead(cause deadCause) error {
 	if err != nil {
 		return err
 	}
-	d.dead, d.written = dead, st.Size
+	d.dead = dead
+	d.written = st.Size
 	return d.dir.Sync()
 }
 
@@ -350,7 +352,8 @@ func (d *download) Write(p []byte) (n int, err error) {
 	}
 	if d.syncing == nil && d.written-d.syncsTo >= d.cfg.checkpointBytes {
 		result := make(chan error, 1)
-		d.syncing, d.syncsTo = result, d.written
+		d.syncing = result
+		d.syncsTo = d.written
 		go func() { result <- d.checkpoint(d.syncsTo) }() // read waits for it
 	}
 	d.cfg.task.Advance()

@@ -59,14 +59,16 @@ func (all *failures) blame(v remote.Version, err error, advanced bool) *remote.F
 		return fileFailure(err)
 	}
 	if advanced || all.blamed == maxBlamed {
-		all.blocks, all.blamed = 0, 0
+		all.blocks = 0
+		all.blamed = 0
 		return nil
 	}
 	if known := all.files[v.Name]; known != nil && known.version.Same(v) && known.failure.Cause == f.Cause {
 		return f
 	}
 	if all.blocks < maxBlocks && !all.blocking.Same(v) {
-		all.blocking, all.blocks = v, 0
+		all.blocking = v
+		all.blocks = 0
 	}
 	all.blocks++
 	if all.blocks < maxBlocks {
@@ -112,7 +114,8 @@ func (all *failures) isResting(v remote.Version) bool {
 // endRound forgets the files that have not failed in a round that tried them all.
 func (all *failures) endRound() {
 	maps.DeleteFunc(all.files, func(_ string, f *failedFile) bool { return f.round != all.round })
-	all.blocks, all.blamed = 0, 0
+	all.blocks = 0
+	all.blamed = 0
 }
 
 // describe returns the number of failed files, with the file that has failed for the longest time.
@@ -133,7 +136,8 @@ func (all *failures) describe() Files {
 func (f *fetcher) fail(v remote.Version, failure *remote.Failure) {
 	if f.failures.add(v, failure) {
 		result := resultOf(v, Failed)
-		result.Cause, result.Why = failure.Cause, failure.Error()
+		result.Cause = failure.Cause
+		result.Why = failure.Error()
 		f.cfg.Report(result)
 	}
 }

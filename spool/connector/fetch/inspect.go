@@ -78,7 +78,8 @@ func DryRun(ctx context.Context, cfg Config) (_ Summary, err error) {
 	for _, r := range delivered {
 		f.cfg.Report(resultOf(r.Version, WouldRemove))
 	}
-	f.summary.Removed, f.summary.Failed = len(delivered), len(f.failures.files)
+	f.summary.Removed = len(delivered)
+	f.summary.Failed = len(f.failures.files)
 	return f.summary, err
 }
 

@@ -142,7 +142,8 @@ func (l *ledger) commit() (err error) {
 	if err := l.file.Sync(); err != nil {
 		return err
 	}
-	l.pending, l.isSound = nil, true
+	l.pending = nil
+	l.isSound = true
 	return nil
 }
 

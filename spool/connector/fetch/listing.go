@@ -182,7 +182,8 @@ func (f *fetcher) survey(ctx context.Context, listed func() error) (ready, other
 		if settled.IsZero() || isLastListing {
 			if wouldOvertake && f.cfg.Ordered {
 				i, _ := slices.BinarySearchFunc(ready, others[0], compareVersions)
-				ready, others = ready[:i], append(others, ready[i:]...)
+				others = append(others, ready[i:]...)
+				ready = ready[:i]
 			}
 			return ready, append(others, f.listing.leftVersions()...), nil
 		}

@@ -55,7 +55,8 @@ func (m *manifests) read(dir disk.Dir, ids map[string]bool) error {
 		if len(ids) > 0 {
 			err := readManifest(dir, number, func(e manifestEntry) {
 				if id := stagedID(e.Version); ids[id] {
-					m.entries[id], isUsed = e, true
+					m.entries[id] = e
+					isUsed = true
 				}
 			})
 			if err != nil {

@@ -74,7 +74,8 @@ func (l *originLog) open() error {
 	if err != nil {
 		return err
 	}
-	l.file, l.size = f, f.Opened().Size
+	l.file = f
+	l.size = f.Opened().Size
 	if last := []byte{0}; l.size > 0 {
 		if _, err := f.ReadAt(last, l.size-1); err != nil || last[0] != '\n' { // end the line that a crash has torn
 			l.size++

@@ -29,7 +29,8 @@ func newDueFile(v remote.Version, staged stagedFile, length int64) dueFile {
 // publish publishes files in order. After an error, only recover can determine which files are due.
 func (f *fetcher) publish(files []dueFile) error {
 	for len(files) > 0 {
-		n, names := 0, map[string]bool{}
+		n := 0
+		names := map[string]bool{}
 		for ; n < len(files) && !names[files[n].Name]; n++ { // the ledger has one record for each name
 			names[files[n].Name] = true
 		}
@@ -49,7 +50,8 @@ func (f *fetcher) publishBatch(files []dueFile) error {
 	disk.Crash(disk.PointFetchStaged)
 	for _, file := range files {
 		if f.isListed(file.Version) {
-			file.nameListed, file.versionListed = f.listing.number, f.listing.number
+			file.nameListed = f.listing.number
+			file.versionListed = f.listing.number
 		}
 		file.mayBeMessage = f.cfg.mayBeMailbox()
 		f.ledger.set(file.record)
@@ -123,7 +125,8 @@ func (f *fetcher) moveIntoOutbox(files []dueFile) error {
 		f.summary.Bytes += r.length
 		f.advance()
 		result := resultOf(r.Version, Fetched)
-		result.Size, result.PublishedAs = r.length, r.as
+		result.Size = r.length
+		result.PublishedAs = r.as
 		f.cfg.Report(result)
 	}
 	if err != nil || len(moved) == 0 {

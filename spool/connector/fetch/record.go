@@ -94,8 +94,10 @@ func parseRecord(text string) (*record, error) {
 		r.state = states[i]
 	}
 	r.missed = p.word() == "true"
-	r.Size, r.ModTime = p.number(), time.Unix(p.number(), 0).UTC()
-	r.Name, r.ETag = p.quoted(), p.quoted()
+	r.Size = p.number()
+	r.ModTime = time.Unix(p.number(), 0).UTC()
+	r.Name = p.quoted()
+	r.ETag = p.quoted()
 	r.as = cmp.Or(p.quoted(), r.Name)
 	if format := p.word(); format == "2" {
 		r.confirmedAt = p.number()

@@ -23,7 +23,8 @@ func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err e
 	var names []string
 	for _, r := range f.ledger.records {
 		if r.state == published && r.shift == 0 && r.versionListed == f.listing.number {
-			records, names = append(records, r), append(names, r.as)
+			records = append(records, r)
+			names = append(names, r.as)
 		}
 	}
 	if len(records) == 0 {

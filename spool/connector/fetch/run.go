@@ -210,7 +210,8 @@ func (f *fetcher) roundWithRetries(ctx context.Context) error {
 // blocks all files, if any.
 func (f *fetcher) round(ctx context.Context) (err error) {
 	f.failures.round++
-	f.advanced, f.outdated = false, nil
+	f.advanced = false
+	f.outdated = nil
 	f.cfg.task.Advance()
 	defer func() {
 		if _, isFailure := errors.AsType[*remote.Failure](err); err != nil && !isFailure {

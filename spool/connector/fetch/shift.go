@@ -43,7 +43,8 @@ func (f *fetcher) absorbShifts(l *listing) {
 		rest = rest[n:]
 	}
 	for _, c := range shifted {
-		c.shift, c.versionListed = c.shift+c.by, l.number
+		c.shift += c.by
+		c.versionListed = l.number
 		f.ledger.set(c.record)
 		delete(l.fresh, c.Name)
 	}
@@ -85,7 +86,8 @@ func (f *fetcher) timeChanges(l *listing) (changes []timeChange) {
 // mayBeRewritten reports whether a job that runs on the hour could have written the files of a run again, with the same sizes.
 // It could not if the new time of the oldest file is no time at which that job can have run unnoticed.
 func mayBeRewritten(run []timeChange, now time.Time) bool {
-	oldest, newest := run[0], run[len(run)-1]
+	oldest := run[0]
+	newest := run[len(run)-1]
 	written := oldest.listedTime().Add(oldest.by)
 	if !written.After(newest.listedTime()) { // by the server's own clock, an earlier listing would have shown it
 		return false
@@ -93,7 +95,8 @@ func mayBeRewritten(run []timeChange, now time.Time) bool {
 	if oldest.confirmedAt == 0 {
 		return true
 	}
-	confirmed, slack := time.Unix(oldest.confirmedAt, 0), maxShift
+	confirmed := time.Unix(oldest.confirmedAt, 0)
+	slack := maxShift
 	if now.Sub(confirmed) < oldest.by/2 { // the job would be early, so a wrong time zone is not assumed as well
 		slack = clockSlack
 	}

@@ -92,7 +92,8 @@ func readStage(dir disk.Dir) (*stage, error) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a node reads the directory while the fetcher changes it
 			return nil, err
 		}
-		file.manifestEntry, file.length = s.manifests.entries[id], st.Size
+		file.manifestEntry = s.manifests.entries[id]
+		file.length = st.Size
 		s.files[id] = file
 		s.listed[file.Name] = 0 // observe records only the names that have an entry
 	}
@@ -114,7 +115,8 @@ func (s *stage) ids() map[string]bool {
 // observe records an entry of the listing with the given number. It includes the names that are not selected.
 func (s *stage) observe(e remote.Entry, listing uint32) {
 	if _, ok := s.listed[e.Name]; ok {
-		s.listed[e.Name], s.unchanged[stagedID(e.Version)] = listing, listing
+		s.listed[e.Name] = listing
+		s.unchanged[stagedID(e.Version)] = listing
 	}
 	if e.Kind == remote.Unlisted && len(s.files) > 0 {
 		s.unlisted[e.Name] = listing

@@ -79,7 +79,8 @@ func (f *fetcher) openStatus(isService bool) {
 	f.status, _, _ = connector.ReadReport[Status](f.store.Stage, statusName) // writeStatus reports an unusable file
 	f.status.Source = f.cfg.location
 	if f.cfg.Next != nil {
-		f.status.IsService, f.status.Due = isService, time.Time{}
+		f.status.IsService = isService
+		f.status.Due = time.Time{}
 	}
 	f.status.Starts++
 	f.status.FirstStart = cmp.Or(f.status.FirstStart, time.Now())
@@ -87,7 +88,8 @@ func (f *fetcher) openStatus(isService bool) {
 	f.store.grantAccess(statusName)
 	f.trackProgress()
 	if file, err := f.store.Stage.Append(statusName); err == nil { // the node must know the fetcher after a power cut
-		_, _ = file.Sync(), file.Close()
+		_ = file.Sync()
+		_ = file.Close()
 	}
 }
 
@@ -100,7 +102,8 @@ func (f *fetcher) trackProgress() {
 		f.warnOnce(statusName, fmt.Errorf("cannot report the status to the node: %w", err))
 	}
 	f.store.grantAccess(connector.ActivityName)
-	task, report := f.tracker.Begin("", 0), f.cfg.Report
+	task := f.tracker.Begin("", 0)
+	report := f.cfg.Report
 	f.cfg.task = task
 	f.cfg.Report = func(r Result) {
 		task.Advance()
@@ -110,11 +113,13 @@ func (f *fetcher) trackProgress() {
 
 // updateStatus records the result of a round. It reports whether this process is blocked for a new reason.
 func (f *fetcher) updateStatus(blocked error) (isNew bool) {
-	now, s := time.Now(), &f.status
+	now := time.Now()
+	s := &f.status
 	s.resetStarts()
 	if blocked == nil {
 		f.endBlocker()
-		s.LastRound, s.NotReady = now, f.describeNotReady(now)
+		s.LastRound = now
+		s.NotReady = f.describeNotReady(now)
 	} else {
 		s.Blocked = problemOf(blocked, cmp.Or(s.Blocked.Since, now))
 		cause := disk.RootCauseText(blocked)
@@ -147,13 +152,17 @@ func (f *fetcher) advance() {
 	}
 }
 
-func (s *Status) resetStarts() { s.Starts, s.FirstStart = 0, time.Time{} }
+func (s *Status) resetStarts() {
+	s.Starts = 0
+	s.FirstStart = time.Time{}
+}
 
 func (f *fetcher) endBlocker() {
 	if f.lastBlocked != "" && f.cfg.OnResume != nil {
 		f.cfg.OnResume()
 	}
-	f.status.Blocked, f.lastBlocked = Problem{}, ""
+	f.status.Blocked = Problem{}
+	f.lastBlocked = ""
 }
 
 func (f *fetcher) updateFailed() {
@@ -175,7 +184,8 @@ func (f *fetcher) describeNotReady(now time.Time) (files Files) {
 		}
 		f.notReadySince[v.Name] = since
 		if files.Since.IsZero() || since.Before(files.Since) {
-			files.Example, files.Since = v.Name, since
+			files.Example = v.Name
+			files.Since = since
 		}
 	}
 	files.Count = len(f.notReady)

@@ -65,7 +65,10 @@ func openStore(cfg Config) (_ *store, err error) {
 // that rename, because a crash between them would publish the file twice. The first round reports any other error.
 func (s *store) checkFileSystem() error {
 	const first, second = disk.ProbeName, disk.ProbeName + ".2"
-	defer func() { _, _ = disk.RemoveIfExists(s.Stage, first), disk.RemoveIfExists(s.Stage, second) }() // or the next start does
+	defer func() {
+		_ = disk.RemoveIfExists(s.Stage, first)
+		_ = disk.RemoveIfExists(s.Stage, second)
+	}() // or the next start does
 	if f, err := s.Stage.Create(first, 0o600); err == nil {
 		_ = f.Close() // it is empty
 	}
@@ -131,8 +134,11 @@ func (f *fetcher) checkInPlace() error {
 		return failure
 	}
 	if replacement, err := openStore(f.cfg); err == nil {
-		_, _ = f.closeLedger(), old.close() // their files are gone
-		f.store, f.lostRecord = replacement, failure
+		// their files are gone
+		_ = f.closeLedger()
+		_ = old.close()
+		f.store = replacement
+		f.lostRecord = failure
 		f.writeStatus()
 		f.store.grantAccess(statusName)
 	}
@@ -207,7 +213,8 @@ func (o *owner) handOverParents(outbox *disk.Tree, name string) {
 			continue
 		}
 		if f, err := safepath.OpenBelow(o.root, dir, os.O_RDONLY, 0); err == nil {
-			_, _ = f.Chown(int(o.outbox.UID), -1), f.Close()
+			_ = f.Chown(int(o.outbox.UID), -1)
+			_ = f.Close()
 		}
 	}
 }

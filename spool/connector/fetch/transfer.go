@@ -35,7 +35,8 @@ func (f *fetcher) transfer(ctx context.Context, versions []remote.Version) error
 	defer stopReading()
 	ctx, stopStarting := context.WithCancel(ctx)
 	defer stopStarting()
-	s, tick := f.newStarter(), time.NewTicker(statusInterval)
+	s := f.newStarter()
+	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
 	await := func(d *download) { f.await(d, s.finished, tick.C) }
 	go s.run(ctx, reading, versions) // ends by closing s.started, which is drained below

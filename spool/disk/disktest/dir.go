@@ -105,7 +105,8 @@ func (f *faultDir) rename(name string, to disk.Dir, newName string, mayReplace b
 	if err != nil {
 		return err
 	}
-	from, target := f.at(name), filepath.Join(to.Path(), newName)
+	from := f.at(name)
+	target := filepath.Join(to.Path(), newName)
 	ino := f.inode(name)
 	if node := f.d.inodes[ino]; node != nil && node.lost && filepath.Base(f.Path()) == stageDir {
 		f.d.t.Errorf("%s was published although a failed sync lost its content", name)
@@ -275,7 +276,8 @@ func (f *faultDir) SyncAll() error {
 		switch {
 		case node.synced == node.size || node.lost:
 		case err != nil:
-			node.lost, node.errorPending = true, true
+			node.lost = true
+			node.errorPending = true
 		default:
 			node.synced = node.size
 		}

@@ -99,7 +99,8 @@ func (f *faultFile) Truncate(size int64) error {
 		}
 		if st, err := f.File.Stat(); err == nil && f.d.inodes[st.Ino] != nil {
 			node := f.d.inodes[st.Ino]
-			node.size, node.synced = size, min(node.synced, size)
+			node.size = size
+			node.synced = min(node.synced, size)
 		}
 		return nil
 	})

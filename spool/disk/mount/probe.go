@@ -23,7 +23,8 @@ func probe(paths []string, lookUp func(string) error) map[string]error {
 		path string
 		err  error
 	}
-	failed, results := map[string]error{}, make(chan result, len(paths))
+	failed := map[string]error{}
+	results := make(chan result, len(paths))
 	for _, path := range paths {
 		failed[path] = errNoResponse
 		go func() { results <- result{path, lookUp(path)} }()

@@ -112,7 +112,8 @@ func (v *View) isRedirected(first, now tables, dir string) bool {
 	if v.sources.showsConfigured(first, dir) || v.sources.showsConfigured(now, dir) {
 		return false
 	}
-	own, host := first.own.mountOf(dir), first.host.mountOf(dir)
+	own := first.own.mountOf(dir)
+	host := first.host.mountOf(dir)
 	isOnHost := first.host.hasDevice(own.device) || now.host.hasDevice(own.device)
 	return isOnHost && !own.belongsToSandbox() && !host.remounts(own)
 }

@@ -59,7 +59,8 @@ var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\13
 func parseTable(text string) (t table, _ error) {
 	for line := range strings.Lines(text) {
 		before, after, _ := strings.Cut(line, " - ")
-		f, fs := strings.Split(before, " "), strings.Split(after, " ")
+		f := strings.Split(before, " ")
+		fs := strings.Split(after, " ")
 		if len(f) < 5 || len(fs) < 3 {
 			return nil, fmt.Errorf("invalid line %q", line)
 		}

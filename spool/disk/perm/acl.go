@@ -143,13 +143,16 @@ func (a ACL) RightsOf(u *userdb.User, gid uint32) Rights {
 	if _, ok := a[Subject{TagUser, uint32(u.UID)}]; ok {
 		return a.effective(Subject{TagUser, uint32(u.UID)})
 	}
-	granted, inGroup := Rights(0), false
+	granted := Rights(0)
+	inGroup := false
 	for _, group := range append([]int{u.GID}, u.Groups...) {
 		if uint32(group) == gid {
-			granted, inGroup = granted|a.effective(OwningGroup), true
+			granted |= a.effective(OwningGroup)
+			inGroup = true
 		}
 		if _, ok := a[Subject{TagGroup, uint32(group)}]; ok {
-			granted, inGroup = granted|a.effective(Subject{TagGroup, uint32(group)}), true
+			granted |= a.effective(Subject{TagGroup, uint32(group)})
+			inGroup = true
 		}
 	}
 	if inGroup {

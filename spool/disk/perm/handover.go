@@ -29,7 +29,8 @@ func (h Handover) Apply() (undo func() error, _ error) {
 		return nil, errors.ErrUnsupported
 	}
 	back := h
-	back.From, back.To = h.To, h.From
+	back.From = h.To
+	back.To = h.From
 	back.Keep = map[FileID]bool{}
 	err := h.walk(func(_ *os.File, info fs.FileInfo) error {
 		if _, _, isTheirs := back.choose(info); isTheirs { // the entry belongs to the new user already
@@ -47,7 +48,9 @@ func (h Handover) Apply() (undo func() error, _ error) {
 // choose returns the user and group that an entry gets, and whether that is a change.
 func (h Handover) choose(info fs.FileInfo) (uid, gid int, change bool) {
 	oldUID, oldGID := IDs(info)
-	if uid, gid = oldUID, oldGID; oldUID == h.From.UID {
+	uid = oldUID
+	gid = oldGID
+	if oldUID == h.From.UID {
 		uid = h.To.UID
 	}
 	if h.Group && oldGID == h.From.GID && (oldUID == h.From.UID || oldUID == 0) {

@@ -30,7 +30,8 @@ func Permit(dir *os.File, name string, users []*userdb.User, r Rights) (Edit, er
 		}
 		for _, u := range users {
 			if has := a.RightsOf(u, uint32(gid)); u.UID != uid && has&r != r {
-				a, gained = a.with(u.UID, has|r), append(gained, u)
+				a = a.with(u.UID, has|r)
+				gained = append(gained, u)
 			}
 		}
 		return a, gained
@@ -51,7 +52,8 @@ func Inherit(dir *os.File, name string, users []*userdb.User, keepGroup bool) (E
 		}
 		for _, u := range users {
 			if a.effective(Subject{TagUser, uint32(u.UID)}) != All {
-				a, gained = a.with(u.UID, All), append(gained, u)
+				a = a.with(u.UID, All)
+				gained = append(gained, u)
 			}
 		}
 		return a, gained

@@ -53,7 +53,8 @@ func assume(a *userdb.User) error {
 	if err := unix.Setgroups(a.Groups); err != nil {
 		return os.NewSyscallError("setgroups", err)
 	}
-	uid, gid := uintptr(a.UID), uintptr(a.GID)
+	uid := uintptr(a.UID)
+	gid := uintptr(a.GID)
 	if _, _, errno := unix.RawSyscall(sysSetresgid, gid, gid, gid); errno != 0 {
 		return os.NewSyscallError("setresgid", errno)
 	}

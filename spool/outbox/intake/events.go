@@ -42,7 +42,8 @@ func (q *eventQueue) overflow() {
 // have been modified since it was renamed in.
 func (q *eventQueue) dropLocked() {
 	clear(q.moved)
-	q.order, q.lost = nil, true
+	q.order = nil
+	q.lost = true
 }
 
 // takeLost reports whether names were dropped, and clears the flag.

@@ -338,7 +338,8 @@ func (f *Finder) checkEvents(r *findState) {
 		}
 		name, _ := f.fileFor(eventName)
 		if file := f.observed.files[name]; file != nil {
-			file.checks, file.wasOpen = 0, false
+			file.checks = 0
+			file.wasOpen = false
 			file.restart(time.Now()) // the settle time counts from the close, not from the last write
 		}
 		r.checksLeft--
@@ -410,7 +411,8 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 			file.credit = f.checker.ageOf(file)
 		}
 	}
-	file.To, file.movedIn = to.To, movedIn
+	file.To = to.To
+	file.movedIn = movedIn
 	if awaitsRename {
 		// Observe the file for a few seconds, so that its old name soon leaves Stats after the
 		// rename.
@@ -458,7 +460,8 @@ func (f *Finder) observe(r *findState, file *File, now disk.Stat, why Reason, af
 		f.leaveInPlace(r, file.Name, now, why)
 		return
 	}
-	file.due, file.Reason = time.Now().Add(after), why
+	file.due = time.Now().Add(after)
+	file.Reason = why
 	if !f.observed.put(file) {
 		f.wantPass.Store(true) // the set is full; a later pass finds the file again
 	}
@@ -540,7 +543,8 @@ func (f *Finder) ClaimFailed(file *File, err error) {
 		f.forget(file.Name)
 		return
 	}
-	why, after := Unclaimable(err), f.cfg.Settle
+	why := Unclaimable(err)
+	after := f.cfg.Settle
 	if why.Rejected {
 		after = 0
 	}

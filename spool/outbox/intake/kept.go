@@ -137,7 +137,8 @@ func (ck *checker) hasOutdatedDoneFile(file *File) bool {
 // of them. visit must not call the Finder.
 func (f *Finder) EachPending(visit func(name string)) (isComplete bool) {
 	f.events.mu.Lock()
-	names, isLost := slices.Clone(f.events.order), f.events.lost
+	names := slices.Clone(f.events.order)
+	isLost := f.events.lost
 	f.events.mu.Unlock()
 	for _, name := range names {
 		if !f.cfg.Excludes(name, false) {

@@ -79,7 +79,8 @@ func (o *openFiles) movedFrom(name string, cookie uint32) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if file, tracked := o.files[name]; tracked {
-		o.moving.cookie, o.moving.file = cookie, file
+		o.moving.cookie = cookie
+		o.moving.file = file
 		delete(o.files, name)
 	}
 }

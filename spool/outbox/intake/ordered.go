@@ -74,7 +74,8 @@ func (f *Finder) findInOrder(r *findState) (more bool, err error) {
 			r.names[file.Name] = struct{}{}
 			o.handedOut = append(o.handedOut, o.front[0])
 		}
-		o.front, o.head = o.front[1:], nil
+		o.front = o.front[1:]
+		o.head = nil
 	}
 	return true, nil
 }
@@ -306,7 +307,8 @@ func (f *Finder) returnToLine(file *File, err error) {
 	if i < 0 {
 		return
 	}
-	o.front, o.head = slices.Concat(o.handedOut[i:], o.front), nil
+	o.front = slices.Concat(o.handedOut[i:], o.front)
+	o.head = nil
 	o.handedOut = o.handedOut[:i]
 	pause := f.checker.shortPause()
 	if !errors.Is(err, fs.ErrNotExist) {

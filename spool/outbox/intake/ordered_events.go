@@ -90,7 +90,9 @@ func (q *orderedEvents) next() (orderedEvent, bool) {
 		}
 		delete(q.latest, e.name)
 		if len(q.latest) == 0 {
-			q.fifo, q.latest = nil, nil // releases the memory of a burst
+			// releases the memory of a burst
+			q.fifo = nil
+			q.latest = nil
 		}
 		if q.lost && e.kind == renamedIn {
 			e.kind = createdNew

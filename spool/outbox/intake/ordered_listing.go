@@ -58,8 +58,10 @@ func (f *Finder) continueListing(r *findState, p *orderedPass) (ended bool, err 
 		if err != nil {
 			return false, err
 		}
-		p.files, p.cutoff = nil, nil
-		p.omitted, p.seen = 0, 0
+		p.files = nil
+		p.cutoff = nil
+		p.omitted = 0
+		p.seen = 0
 		f.records.restartLeftOut()
 	}
 	for err == nil && !r.done() {

@@ -36,7 +36,8 @@ func (f *Finder) continuePass(r *findState) error {
 		return nil
 	case f.pass != nil:
 		f.wantPass.Store(f.checkpoints.isActive()) // a checkpoint needs a pass from the beginning
-		f.pass.paused, f.pass.dirs = false, f.pass.walk.Dirs
+		f.pass.paused = false
+		f.pass.dirs = f.pass.walk.Dirs
 	default:
 		if err := f.beginPass(); err != nil {
 			return err

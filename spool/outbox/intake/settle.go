@@ -73,7 +73,8 @@ func (ck *checker) writerOf(file *File) (writerState, error) {
 func (f *Finder) ReportNoLease(err error) { f.checker.reportNoLease(err) }
 
 func (ck *checker) reportNoLease(err error) {
-	cause, files := disk.ErrNoLease.Error(), "a file"
+	cause := disk.ErrNoLease.Error()
+	files := "a file"
 	pathErr := (*fs.PathError)(nil)
 	switch {
 	case !ck.fs.IsLocal():
@@ -94,7 +95,8 @@ func (ck *checker) shortPause() time.Duration { return min(ck.cfg.Grace, minChec
 
 // restart begins the file's settle time again.
 func (file *File) restart(now time.Time) {
-	file.since, file.credit = now, 0
+	file.since = now
+	file.credit = 0
 	file.content = nil
 }
 

@@ -195,7 +195,8 @@ func (ck *checker) checkContent(file *File) (after time.Duration, err error) {
 		file.checks = 0 // a file that makes progress keeps its place in a full observedSet
 		return time.Nanosecond, nil
 	}
-	sum, previous := c.hash.Sum64(), c.previous
+	sum := c.hash.Sum64()
+	previous := c.previous
 	c.hash.Reset()
 	c.offset = 0
 	c.previous = &sum

@@ -226,7 +226,8 @@ func (rs *reasonRecords) endPass() {
 	rs.ahead = 0
 	rs.leftOut = rs.leftOutNext
 	rs.isCounted = true
-	rs.extra, rs.extraNext = rs.extraNext, map[Reason]int{}
+	rs.extra = rs.extraNext
+	rs.extraNext = map[Reason]int{}
 	maps.DeleteFunc(rs.files, func(_ string, n reasonRecord) bool { return n.pass != rs.pass })
 }
 
@@ -254,7 +255,8 @@ func (rs *reasonRecords) setAhead(n int) {
 func (rs *reasonRecords) setLine(blocker string, n int) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.blocker, rs.ahead = blocker, n
+	rs.blocker = blocker
+	rs.ahead = n
 }
 
 // front returns the file that holds back an ordered directory, and its reason. name is "" if none does.

@@ -174,7 +174,8 @@ func (w *watcher) readAll(fd int) (woke bool) {
 // requires a check.
 func (w *watcher) apply(buf []byte) (wake bool) {
 	for len(buf) >= unix.SizeofInotifyEvent {
-		watch, mask := binary.NativeEndian.Uint32(buf), binary.NativeEndian.Uint32(buf[4:])
+		watch := binary.NativeEndian.Uint32(buf)
+		mask := binary.NativeEndian.Uint32(buf[4:])
 		end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(buf[12:]))
 		name := string(bytes.TrimRight(buf[unix.SizeofInotifyEvent:end], "\x00"))
 		cookie := binary.NativeEndian.Uint32(buf[8:])

@@ -125,7 +125,8 @@ func (w *watcher) apply(buf []byte) (wake bool) {
 		return true
 	}
 	for len(buf) >= eventHeaderBytes {
-		next, action := binary.LittleEndian.Uint32(buf), binary.LittleEndian.Uint32(buf[4:])
+		next := binary.LittleEndian.Uint32(buf)
+		action := binary.LittleEndian.Uint32(buf[4:])
 		units := make([]uint16, binary.LittleEndian.Uint32(buf[8:])/2)
 		if _, err := binary.Decode(buf[eventHeaderBytes:], binary.LittleEndian, units); err != nil {
 			w.f.events.overflow()

@@ -63,7 +63,8 @@ func (st *store) expendable(previous time.Time) iter.Seq[*version] {
 		}
 		for e := st.byAge.Front(); e != nil; e = e.Next() {
 			v := e.Value.(*version)
-			predatesName, isStale := v.delivered.Before(previous), time.Since(v.delivered) >= staleAfter
+			predatesName := v.delivered.Before(previous)
+			isStale := time.Since(v.delivered) >= staleAfter
 			if !predatesName && !isStale {
 				return
 			}

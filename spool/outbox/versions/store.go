@@ -78,7 +78,8 @@ func (st *store) assign(s Slot, of Version) (v *version, f disk.File, err error)
 	previous := st.takePrevious(s) // first, so that the new version can use the space
 	need := resources{slots: 1}
 	if v = st.byDigest[of.Digest]; v == nil {
-		need.bytes, need.versions = of.Size, 1
+		need.bytes = of.Size
+		need.versions = 1
 	}
 	if err := st.evictFor(need, st.expendable(previous), v); err != nil {
 		st.recordEviction(s, time.Now())

@@ -92,7 +92,8 @@ func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
 		return err
 	}
 	begun := time.Now()
-	tools, workloads := selectTools(c), selectWorkloads(c)
+	tools := selectTools(c)
+	workloads := selectWorkloads(c)
 	versions, err := toolVersions(ctx, tools) // also fails early if a tool is missing
 	if err != nil {
 		return err

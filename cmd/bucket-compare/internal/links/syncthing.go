@@ -56,7 +56,8 @@ func startSyncthing(b *testbed) error {
 		FolderType:  "sendonly",
 		PeerAddress: "tcp://" + wan.CentreAddress + ":22000",
 	}
-	centre.Peer, site.Peer = site, centre
+	centre.Peer = site
+	site.Peer = centre
 	if err := errors.Join(centre.generateID(b), site.generateID(b)); err != nil {
 		return err
 	}

@@ -51,7 +51,8 @@ func treeWorkloads(files int, window time.Duration) []*workload {
 func (b *testbed) deliverTree(files int) (result, error) {
 	var names []string
 	for first := 0; first < files; first += filesPerDirectory {
-		dir, readings := fmt.Sprint("tree/", first), wan.Readings(first+1, min(filesPerDirectory, files-first))
+		dir := fmt.Sprint("tree/", first)
+		readings := wan.Readings(first+1, min(filesPerDirectory, files-first))
 		for i := range readings {
 			readings[i].Name = dir + "/" + readings[i].Name
 			names = append(names, readings[i].Name)

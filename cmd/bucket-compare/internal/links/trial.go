@@ -80,7 +80,8 @@ func (t *trial) measure(ctx context.Context, c *Comparison) (r result, err error
 		return r, err
 	}
 	defer func() { err = errors.Join(b.Explain(err), b.Close()) }()
-	b.replaces, b.copies = t.workload.replaces, t.workload.copies
+	b.replaces = t.workload.replaces
+	b.copies = t.workload.copies
 	if err := t.tool.start(b); err != nil {
 		return r, fmt.Errorf("start: %w", err)
 	}

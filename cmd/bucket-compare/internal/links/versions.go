@@ -53,10 +53,12 @@ func (b *testbed) replace(content []byte) error {
 
 // priceLists changes the price in 1 % of the rows.
 func priceLists(_ *testbed, rows int) (first, second []byte, err error) {
-	r, goods := rand.New(rand.NewPCG(1, 0)), []string{"Tea", "Soap", "Flour", "Juice"}
+	r := rand.New(rand.NewPCG(1, 0))
+	goods := []string{"Tea", "Soap", "Flour", "Juice"}
 	price := func() float64 { return float64(20+r.IntN(9979)) / 100 }
 	for _, rank := range r.Perm(rows) {
-		article, p := fmt.Sprintf("%d;%s %x", 1e12+r.Int64N(9e12), goods[r.IntN(len(goods))], r.IntN(1e6)), price()
+		article := fmt.Sprintf("%d;%s %x", 1e12+r.Int64N(9e12), goods[r.IntN(len(goods))], r.IntN(1e6))
+		p := price()
 		first = fmt.Appendf(first, "%s;%.2f;EUR\n", article, p)
 		if rank < rows/100 {
 			p = price()
@@ -77,7 +79,8 @@ func databases(b *testbed, rows int) (first, second []byte, err error) {
 		return os.ReadFile(b.Path("stock.db"))
 	}
 	r := rand.New(rand.NewPCG(2, 0))
-	create, update := []byte("create table item (id integer primary key, name text, stock integer);\n"), []byte{}
+	create := []byte("create table item (id integer primary key, name text, stock integer);\n")
+	update := []byte{}
 	for id, rank := range r.Perm(rows) {
 		create = fmt.Appendf(create, "insert into item values (%d, '%016x%016x', %d);\n", id, r.Uint64(), r.Uint64(), r.IntN(999))
 		if rank < 50 {

@@ -165,7 +165,8 @@ func idle(window time.Duration) *workload {
 func stopped(readings int, window time.Duration) *workload {
 	w := idle(window)
 	measureIdle := w.measure
-	w.name, w.title = "stopped", fmt.Sprintf("%s with %s unread", w.title, count(readings, "reading"))
+	w.name = "stopped"
+	w.title = fmt.Sprintf("%s with %s unread", w.title, count(readings, "reading"))
 	w.measure = func(b *testbed) (result, error) {
 		b.consumerStopped = true
 		if _, err := b.deliver(wan.Readings(2, readings)); err != nil { // idle ends with reading 1
@@ -186,7 +187,8 @@ func slope(x, y []float64) float64 {
 		meanX += x[i]
 		meanY += y[i]
 	}
-	meanX, meanY = meanX/float64(len(x)), meanY/float64(len(y))
+	meanX /= float64(len(x))
+	meanY /= float64(len(y))
 	for i := range x {
 		covariance += (x[i] - meanX) * (y[i] - meanY)
 		variance += (x[i] - meanX) * (x[i] - meanX)

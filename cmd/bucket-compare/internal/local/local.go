@@ -68,7 +68,8 @@ func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
 	}
 	loads := c.loads()
 	quickStart := []*tool{quickStartTool()}
-	relayRows, otherRows := relayTools(), otherTools()
+	relayRows := relayTools()
+	otherRows := otherTools()
 	var failed error
 	for run := range c.Runs {
 		for _, l := range loads {

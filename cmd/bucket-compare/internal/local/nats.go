@@ -28,7 +28,8 @@ func natsTransfer(syncAlways, durable bool) transferFunc {
 		}
 		config := t.Path("nats.conf")
 		text := fmt.Sprintf("listen: %q\njetstream { store_dir: %q, %s }\n", address, t.Path("nats"), settings)
-		cert, key := t.Path("cert.pem"), t.Path("key.pem")
+		cert := t.Path("cert.pem")
+		key := t.Path("key.pem")
 		if err := t.createCertificate(cert, key); err != nil {
 			return result{}, err
 		}
@@ -136,7 +137,8 @@ func (t trial) viaObjectStore(ctx context.Context, js jetstream.JetStream, durab
 	}
 	begin := time.Now()
 	for _, f := range files {
-		source, staged := filepath.Join(t.source, f.Name()), filepath.Join(t.target, "."+f.Name())
+		source := filepath.Join(t.source, f.Name())
+		staged := filepath.Join(t.target, "."+f.Name())
 		if err := put(ctx, objects, source); err != nil {
 			return result{}, err
 		}

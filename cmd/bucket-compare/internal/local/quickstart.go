@@ -15,7 +15,8 @@ import (
 // quickStartTransfer moves the files from a site to a member that init, invite and join have set up, as in the README.
 // The nodes have a network key, and the site uses a tunnel.
 func quickStartTransfer(_ context.Context, t trial) (_ result, err error) {
-	outbox, invitation := t.Path("outbox"), t.Path("a.invite")
+	outbox := t.Path("outbox")
+	invitation := t.Path("a.invite")
 	var member, site, raft, gossip string
 	for _, address := range []*string{&member, &site, &raft, &gossip} {
 		*address, err = freeAddress()

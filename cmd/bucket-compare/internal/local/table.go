@@ -49,11 +49,14 @@ func rate(l load, seconds []float64) string {
 	if len(seconds) == 0 {
 		return "-"
 	}
-	amount, unit := float64(l.files), "/s"
+	amount := float64(l.files)
+	unit := "/s"
 	if l.files == 1 {
-		amount, unit = float64(l.bytes)/(1<<20), " MiB/s"
+		amount = float64(l.bytes) / (1 << 20)
+		unit = " MiB/s"
 	}
-	slowest, fastest := slices.Max(seconds), slices.Min(seconds)
+	slowest := slices.Max(seconds)
+	fastest := slices.Min(seconds)
 	if math.IsInf(slowest, 1) {
 		return "failed"
 	}

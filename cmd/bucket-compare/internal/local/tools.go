@@ -30,7 +30,8 @@ type tool struct {
 // record adds one run. A failed run takes infinitely long.
 func (t *tool) record(l load, seconds float64, syncs int) {
 	if t.seconds == nil {
-		t.seconds, t.syncs = make(map[string][]float64), make(map[string]int)
+		t.seconds = make(map[string][]float64)
+		t.syncs = make(map[string]int)
 	}
 	t.seconds[l.workload] = append(t.seconds[l.workload], seconds)
 	t.syncs[l.workload] += syncs

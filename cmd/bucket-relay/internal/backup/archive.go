@@ -174,7 +174,8 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, content := map[string][]byte{}, tar.NewReader(bytes.NewReader(raw))
+	files := map[string][]byte{}
+	content := tar.NewReader(bytes.NewReader(raw))
 	for {
 		header, err := content.Next()
 		if errors.Is(err, io.EOF) {

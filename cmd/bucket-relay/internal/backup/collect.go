@@ -47,7 +47,8 @@ type Source struct {
 // Collect reads a member's files. It fails if a file is unreadable or a configured directory is missing.
 // It omits earlier backups.
 func Collect(s Source) (Archive, error) {
-	cfg, c := s.Config, collector{entries: map[string]Entry{}, skip: map[string]bool{}}
+	cfg := s.Config
+	c := collector{entries: map[string]Entry{}, skip: map[string]bool{}}
 	for _, dir := range slices.DeleteFunc(cfg.WritableDirs(), func(dir string) bool { return dir == cfg.DataDir }) {
 		if err := c.addSpool(dir); errors.Is(err, fs.ErrNotExist) || mount.IsUnreachable(err) {
 			return Archive{}, fmt.Errorf("%w; a backup records the permissions of each configured directory, so mount or restore it, or remove it from %s", err, cfg.File)

@@ -107,8 +107,10 @@ func readPermissions(f *os.File, info fs.FileInfo) (Permissions, error) {
 		return p, nil
 	}
 	a, err := perm.AttributesOf(f, info)
-	p.User, p.Group = accountOf(uint32(a.UID), false), accountOf(uint32(a.GID), true)
-	p.ACL, p.DefaultACL = savedACL(a.Access), savedACL(a.Default)
+	p.User = accountOf(uint32(a.UID), false)
+	p.Group = accountOf(uint32(a.GID), true)
+	p.ACL = savedACL(a.Access)
+	p.DefaultACL = savedACL(a.Default)
 	return p, err
 }
 

@@ -135,14 +135,16 @@ func (a Archive) raftState(generation uint64) (entries []Entry, err error) {
 	if err := consensus.Seed(dir, a.NodeID, a.Raft, a.Snapshot, generation); err != nil {
 		return nil, err
 	}
-	owner, state := a.NodePermissions(), os.DirFS(dir)
+	owner := a.NodePermissions()
+	state := os.DirFS(dir)
 	err = fs.WalkDir(state, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		e := Entry{Path: filepath.Join(a.DataDir, datadir.RaftDir, name), Kind: KindDirectory, Permissions: Permissions{Mode: 0o700, User: owner.User, Group: owner.Group}}
 		if !d.IsDir() {
-			e.Kind, e.Mode = KindFile, 0o600
+			e.Kind = KindFile
+			e.Mode = 0o600
 			e.content, err = fs.ReadFile(state, name)
 		}
 		entries = append(entries, e)

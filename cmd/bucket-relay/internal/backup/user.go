@@ -60,7 +60,8 @@ func checkUnnamed(id int) error {
 
 // withUser returns the permissions of an entry with a user in place of the node's saved user.
 func (e Entry) withUser(saved Permissions, user *userdb.User) Permissions {
-	p, account := e.Permissions, accountOf(uint32(user.UID), false)
+	p := e.Permissions
+	account := accountOf(uint32(user.UID), false)
 	replace := func(acl []ACLEntry) []ACLEntry {
 		acl = slices.Clone(acl)
 		for i, entry := range acl {
@@ -70,7 +71,8 @@ func (e Entry) withUser(saved Permissions, user *userdb.User) Permissions {
 		}
 		return acl
 	}
-	p.ACL, p.DefaultACL = replace(p.ACL), replace(p.DefaultACL)
+	p.ACL = replace(p.ACL)
+	p.DefaultACL = replace(p.DefaultACL)
 
 	// The node's own entries change their owner. Root's files, such as the configuration, stay with root, and the node
 	// reads them through its group.

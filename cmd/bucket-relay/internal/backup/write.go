@@ -105,7 +105,8 @@ func (t *trial) canCreateIn(dir string) bool {
 }
 
 func (t *trial) create(dir string, e Entry) error {
-	w, path := writer{entry: e, sync: func(*os.File) error { return nil }}, filepath.Join(dir, safepath.PartialName())
+	w := writer{entry: e, sync: func(*os.File) error { return nil }}
+	path := filepath.Join(dir, safepath.PartialName())
 	err := safepath.WritePartial(w, path, 0o600, w.writeContent)
 	if err == nil {
 		t.paths = append(t.paths, path)
@@ -124,7 +125,8 @@ func (t *trial) remove() (err error) {
 func explainWrite(dir string, err error) error {
 	step := "write"
 	if failure, ok := errors.AsType[*fs.PathError](err); ok {
-		step, err = failure.Op, failure.Err
+		step = failure.Op
+		err = failure.Err
 	}
 	remedy := "provide a writable file system with free space there"
 	switch {

@@ -96,7 +96,8 @@ func writeFile(ctx context.Context, dir disk.Dir, name string, from io.Reader, b
 // check verifies that dir contains exactly the expected files, apart from dotfiles. A difference
 // yields an error that wraps ErrContent.
 func (c content) check(dir string) error {
-	got, want := c.buffer(), c.buffer()
+	got := c.buffer()
+	want := c.buffer()
 	for i := range c.files {
 		if err := c.checkFile(filepath.Join(dir, nameOf(i)), i, got, want); err != nil {
 			return fmt.Errorf("%w: %w", ErrContent, err)

@@ -26,7 +26,8 @@ func (m measurement) floor(ctx context.Context, dir string) error {
 	defer func() { _ = queue.Close() }()
 	return m.withCopier(ctx, dir, func(c copier, _ string) error {
 		outbox := c.src
-		c.src, c.digests = queue, true
+		c.src = queue
+		c.digests = true
 		begin := time.Now()
 		err := c.inParts(ctx, func(ctx context.Context, first, end int) error {
 			for i := first; i < end; i++ {

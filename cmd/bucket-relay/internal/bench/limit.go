@@ -41,15 +41,20 @@ func (m measurement) openCopier(source, target string) (c copier, err error) {
 	return c, nil
 }
 
-func (c copier) close() { _, _ = c.src.Close(), c.dst.Close() }
+func (c copier) close() {
+	_ = c.src.Close()
+	_ = c.dst.Close()
+}
 
 // limit measures the baseline for the relay: it copies the workload within dir, in this process,
 // and records the time taken.
 func (m measurement) limit(ctx context.Context, dir string) error {
 	m.step("limit")
 	return m.withCopier(ctx, dir, func(c copier, target string) (err error) {
-		took, atOnce := &m.row.Limit, 1
-		begin, used := time.Now(), processorTime()
+		took := &m.row.Limit
+		atOnce := 1
+		begin := time.Now()
+		used := processorTime()
 		if m.w.Name == Latency {
 			var delays Spread
 			delays, err = m.measureLatencies(ctx, target, func(i int) error { return c.copy(ctx, i, i+1) })
@@ -71,7 +76,8 @@ func (m measurement) limit(ctx context.Context, dir string) error {
 
 // withCopier creates the workload's files in dir, calls copyAll, and verifies the copies.
 func (m measurement) withCopier(ctx context.Context, dir string, copyAll func(c copier, target string) error) error {
-	source, target := filepath.Join(dir, "source"), filepath.Join(dir, "target")
+	source := filepath.Join(dir, "source")
+	target := filepath.Join(dir, "target")
 	if err := errors.Join(m.files.create(ctx, source), os.Mkdir(target, 0o750)); err != nil {
 		return err
 	}

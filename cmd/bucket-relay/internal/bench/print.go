@@ -42,7 +42,8 @@ func Print(w io.Writer, r Report, markdown bool) {
 	}
 	print, bullet := table.Print, ""
 	if markdown {
-		print, bullet = table.Markdown, "- "
+		print = table.Markdown
+		bullet = "- "
 	}
 	print(w)
 	fmt.Fprintln(w, "\n"+bullet+strings.Join(notes, "\n"+bullet))
@@ -65,7 +66,8 @@ func benchRow(r Row) []string {
 	if r.Error != "" {
 		return []string{string(r.Name), files, "-", "FAILED", "-", "-", "-", "-", "-"}
 	}
-	seconds, rate := r.Relay.Seconds.At(0.5), "-"
+	seconds := r.Relay.Seconds.At(0.5)
+	rate := "-"
 	switch r.Name {
 	case Latency:
 	case Large:

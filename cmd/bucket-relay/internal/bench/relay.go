@@ -119,7 +119,8 @@ func (m measurement) relay(ctx context.Context, dir string) error {
 		return err
 	}
 	took := m.results()
-	took.Arrived, took.ByRun = m.w.Files, took.Seconds
+	took.Arrived = m.w.Files
+	took.ByRun = took.Seconds
 	if m.w.hasConsumer() {
 		return m.files.check(r.consumed)
 	}
@@ -136,14 +137,16 @@ func (m measurement) runNodes(ctx context.Context, r *relay) (err error) {
 		nodesErr := nodes.Wait()
 		err = cmp.Or(err, nodesErr)
 	}()
-	took, begin := m.results(), time.Now()
+	took := m.results()
+	begin := time.Now()
 	if err := m.start(ctx, nodes, r, "collector", &took.Collector); err != nil {
 		return err
 	}
 	if err := awaitReady(ctx, r.ports[1]); err != nil {
 		return err
 	}
-	collectorReady, begin := time.Since(begin), time.Now()
+	collectorReady := time.Since(begin)
+	begin = time.Now()
 	if err := m.start(ctx, nodes, r, "uploader", &took.Uploader); err != nil {
 		return err
 	}

@@ -21,9 +21,11 @@ import (
 // connect returns a client for the node that --addr or its variable selects, or by default for the node of this
 // machine. It writes to notes if it uses [FallbackAddr].
 func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi.Client, error) {
-	addr, isGiven := os.Getenv(AddrVar), false
+	addr := os.Getenv(AddrVar)
+	isGiven := false
 	if flag := cmd.Flag("addr"); flag != nil { // the set-up commands lack the flag, but complete names from the node
-		addr, isGiven = flag.Value.String(), flag.Changed
+		addr = flag.Value.String()
+		isGiven = flag.Changed
 	}
 	if addr != "" || isGiven {
 		return connectWith(credentials.Find, cmd, addr)
@@ -114,12 +116,15 @@ func addNodeFlags(cmd *cobra.Command) (addr *string) {
 // ProxyRoute returns the route of a command's connections, which is nil without a proxy. The flag and the variable
 // take precedence over configured, which is a value of network.proxy or "".
 func ProxyRoute(cmd *cobra.Command, configured string) (dial.Route, error) {
-	source, setting := proxyVar, os.Getenv(proxyVar)
+	source := proxyVar
+	setting := os.Getenv(proxyVar)
 	if setting == "" {
-		source, setting = "network.proxy", configured
+		source = "network.proxy"
+		setting = configured
 	}
 	if flag := cmd.Flag("proxy"); flag != nil && flag.Changed {
-		source, setting = "--proxy", flag.Value.String()
+		source = "--proxy"
+		setting = flag.Value.String()
 	}
 	route, err := proxy.Route(setting)
 	if err != nil {

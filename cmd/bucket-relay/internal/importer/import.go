@@ -92,7 +92,8 @@ func (w *writer) placeholder(p program, indent, key, reason string) {
 }
 
 func (w *writer) write(ctx context.Context) error {
-	servers, statics := w.programsOf("network"), w.programsOf("static")
+	servers := w.programsOf("network")
+	statics := w.programsOf("static")
 	if len(servers)+len(statics) > 1 {
 		both := append(servers, statics...)
 		return fmt.Errorf("%s and %s define two networks, but a node can be in only one; import them separately", both[0].File, both[1].File)
@@ -200,7 +201,8 @@ func (w *writer) network(servers []program, static bool) error {
 
 // server writes the settings of a node that replaces the legacy network server.
 func (w *writer) server(p program, names []string, insecure bool) error {
-	host, port := text(p.Server["address"]), text(p.Server["port"])
+	host := text(p.Server["address"])
+	port := text(p.Server["port"])
 	for _, name := range names {
 		if u, err := url.Parse(name); err != nil || u.Port() != port {
 			return fmt.Errorf("%s is a network server on port %s, but the other files use the server %s; import them separately", p.File, port, name)

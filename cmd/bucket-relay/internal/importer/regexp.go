@@ -88,9 +88,11 @@ func translateClass(rest, flags string) (class, after string, err error) {
 			}
 			class += t
 			rest = rest[len(next):]
-			t, begins = next, false
+			t = next
+			begins = false
 		} else {
-			begins, single = true, !isSet(t)
+			begins = true
+			single = !isSet(t)
 		}
 		text, err := translateChar(t, flags, true)
 		if err != nil {

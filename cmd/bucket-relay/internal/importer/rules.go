@@ -55,9 +55,11 @@ func (d *decision) translateTree() error {
 	if err != nil {
 		return err
 	}
-	d.Source, d.Flags = match, ""
+	d.Source = match
+	d.Flags = ""
 	if d.No.isBranch() && reflect.DeepEqual(d.Yes, d.No.Yes) {
-		d.Source, d.No = either(d.Source, d.No.Source), d.No.No
+		d.Source = either(d.Source, d.No.Source)
+		d.No = d.No.No
 	}
 	return nil
 }
@@ -102,7 +104,8 @@ func newRuleSet(d *decision) (ruleSet, error) {
 		d = d.Yes
 	}
 	if !d.chain(&r.rules) {
-		r.rules, r.expression = nil, d.text("")
+		r.rules = nil
+		r.expression = d.text("")
 	}
 	return r, nil
 }

@@ -146,7 +146,8 @@ func gaps(spec string) (gap, error) {
 		if g.shortest == 0 || between < g.shortest {
 			g.shortest = between
 		}
-		g.longest, at = max(g.longest, between), next
+		g.longest = max(g.longest, between)
+		at = next
 	}
 	return g, nil
 }

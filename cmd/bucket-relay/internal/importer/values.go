@@ -69,7 +69,8 @@ func (w *writer) static(p program) []byte {
 	for _, name := range slices.Sorted(maps.Keys(p.Clusters)) {
 		fmt.Fprintf(&b, "  %s:\n", quote(name))
 		for _, c := range entries(p, name) {
-			address, port := text(c["address"]), number(c["port"])
+			address := text(c["address"])
+			port := number(c["port"])
 			id := cmp.Or(text(c["id"]), name+"-"+address+"-"+port) // the id is optional in a legacy static network
 			fmt.Fprintf(&b, "    - { id: %s, address: %s, port: %s }\n", quote(id), quote(address), port)
 			for _, key := range slices.Sorted(maps.Keys(c)) {

@@ -13,7 +13,8 @@ func thisSystem() System {
 	v := windows.RtlGetVersion()
 	s := System{Name: fmt.Sprintf("Windows %d.%d, build %d", v.MajorVersion, v.MinorVersion, v.BuildNumber)}
 	if windows.NewLazySystemDLL("ntdll.dll").NewProc("wine_get_version").Find() == nil {
-		s.Name, s.IsWine = s.Name+", imitated by Wine", true
+		s.Name += ", imitated by Wine"
+		s.IsWine = true
 	}
 	return s
 }

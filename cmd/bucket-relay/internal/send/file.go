@@ -37,7 +37,8 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 	if err != nil {
 		return nil, err
 	}
-	f, h := &file{File: open, stat: stat}, sha256.New()
+	f := &file{File: open, stat: stat}
+	h := sha256.New()
 	f.mtime, err = disk.ModTime(open)
 	if err != nil {
 		_ = f.Close() // read-only

@@ -103,10 +103,12 @@ func (w *waiter) transmitAgain(ctx context.Context, c lostCopy) error {
 	if err != nil {
 		return err
 	}
-	c.holder, c.receipt = t.to(), receipt
+	c.holder = t.to()
+	c.receipt = receipt
 	c.resends++
 	if !receipt.Duplicate { // otherwise the collector still had the file
-		c.receivedAt, c.duplicate = time.Now(), true
+		c.receivedAt = time.Now()
+		c.duplicate = true
 	}
 	return nil
 }

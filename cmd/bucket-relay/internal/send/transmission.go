@@ -120,7 +120,8 @@ func (c *transmission) switchTo(next int) {
 // more.
 func (c *transmission) ReadAt(p []byte, offset int64) (int, error) {
 	if !c.reading && offset > c.kept {
-		c.kept, c.advanced = offset, true
+		c.kept = offset
+		c.advanced = true
 	}
 	c.reading = true
 	return progressReader{c.file, c.read}.ReadAt(p, offset)
@@ -143,7 +144,8 @@ func (c *transmission) moved(upTo int64) {
 
 // attempt makes one attempt to send the file.
 func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
-	c.reading, c.advanced = false, false
+	c.reading = false
+	c.advanced = false
 	o := link.Offer{Cluster: c.cfg.Cluster, Resume: c.resume, Body: c}
 	o.Key = c.id
 	o.Name = c.file.stat.Name()
@@ -207,7 +209,8 @@ func (c *transmission) recordFailure(e *link.Error) (since time.Duration, next i
 		return now.Sub(c.failingSince), c.current
 	}
 	c.duplicate = c.duplicate || !c.inDoubtSince.IsZero()
-	c.resume, c.inDoubtSince = false, time.Time{}
+	c.resume = false
+	c.inDoubtSince = time.Time{}
 	return now.Sub(c.failingSince), (c.current + 1) % len(c.candidates)
 }
 

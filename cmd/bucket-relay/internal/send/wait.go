@@ -212,7 +212,8 @@ func (w *waiter) pause(idleRounds int) time.Duration {
 
 // queryAll runs one round, and reports whether a copy got its outcome.
 func (w *waiter) queryAll(ctx context.Context) bool {
-	open, table := w.openCopies(), w.collectors(ctx)
+	open := w.openCopies()
+	table := w.collectors(ctx)
 	byHolder := make(map[fsm.CollectorID][]openCopy)
 	var lost []lostCopy
 	for _, c := range open {

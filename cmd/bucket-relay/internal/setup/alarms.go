@@ -111,7 +111,8 @@ func (c *Change) expectationIndex(name string) int {
 }
 
 func (c *Change) addWebhook(a Alarm) error {
-	schema, index := config.WebhookSchema(), c.WebhookIndex(a.Subject)
+	schema := config.WebhookSchema()
+	index := c.WebhookIndex(a.Subject)
 	if index < 0 {
 		if info, err := safepath.Stat(c.file); err == nil && perm.IsSupported && info.Mode()&0o004 != 0 {
 			return fmt.Errorf("a webhook's URL is a secret, and all users can read %s; first give that file mode 0640 and the node's group", c.file)
@@ -129,7 +130,8 @@ func (c *Change) addWebhook(a Alarm) error {
 }
 
 func (c *Change) addExpectation(name string, a Alarm) error {
-	schema, index := config.ExpectSchema(), c.expectationIndex(name)
+	schema := config.ExpectSchema()
+	index := c.expectationIndex(name)
 	if index < 0 {
 		c.recordEntry("expect "+name, nil)
 		if err := c.draft.Append(schema.List, setting("cluster", scalar(a.Subject))); err != nil {

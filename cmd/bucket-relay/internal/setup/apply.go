@@ -45,7 +45,8 @@ func (p Plan) IsConfigured() bool {
 // InUse returns the outboxes and inboxes that the node will open. An earlier run or add may have given a cluster another
 // directory than the default, which a repeated run leaves as it is.
 func (p Plan) InUse() (outboxes, inboxes []Spool) {
-	outboxes, inboxes = p.Outboxes(), p.Inboxes()
+	outboxes = p.Outboxes()
+	inboxes = p.Inboxes()
 	if p.Management != Managed || !p.IsConfigured() { // otherwise the plan's configuration lists all of them
 		return outboxes, inboxes
 	}

@@ -18,7 +18,8 @@ func (c *Change) closedOutboxes() []string {
 	if c.Unit == nil || !c.isTrusted() {
 		return nil
 	}
-	known, attached := slices.Clone(c.Unit.Closed), service.MountPoints(c.Unit)
+	known := slices.Clone(c.Unit.Closed)
+	attached := service.MountPoints(c.Unit)
 	for _, u := range c.Config.ListedUploaders() {
 		known = append(known, u.Spool)
 	}
@@ -59,10 +60,12 @@ func (c *Change) formerDirs() []string {
 
 // findClosed sorts the closed directories into c.closed, which a new user takes over, and c.unavailable.
 func (c *Change) findClosed() {
-	outboxes, attached := c.closedOutboxes(), service.MountPoints(c.Unit)
+	outboxes := c.closedOutboxes()
+	attached := service.MountPoints(c.Unit)
 	dirs := slices.Concat(outboxes, c.formerDirs(), c.unusedManagedDirs())
 	unreachable := mount.Probe(dirs)
-	c.closed, c.unavailable = nil, nil
+	c.closed = nil
+	c.unavailable = nil
 	for _, dir := range dirs {
 		if unreachable[dir] != nil || (isBelow(dir, attached...) && !exists(dir)) {
 			c.unavailable = append(c.unavailable, dir)

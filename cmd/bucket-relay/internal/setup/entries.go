@@ -151,7 +151,8 @@ func (c *Change) addOutbox(s Spool, a Addition) error {
 func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
 	deletes := a.Archive != nil && *a.Archive == ""
 	if old.HasDefaultArchive {
-		old.Archive, old.Keep = "", 0
+		old.Archive = ""
+		old.Keep = 0
 	}
 	u := old
 	u.Subdirectories = *cmp.Or(a.Subdirectories, &old.Subdirectories)
@@ -184,7 +185,8 @@ func (c *Change) changeOutbox(s Spool, old config.Uploader, a Addition) error {
 		if err := c.appendOutbox(s.Cluster, u); err != nil {
 			return err
 		}
-		index, changes = lastEntry, nil
+		index = lastEntry
+		changes = nil
 		if deletes && message.ThisSystem.IsWindows() { // a new entry would have the default archive
 			changes = []edit.Setting{setting("after", "delete")}
 		}
@@ -245,7 +247,8 @@ func (c *Change) addInbox(s Spool, a Addition) error {
 
 // changeInbox applies an addition to one inbox. A new inbox has no path yet.
 func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
-	isNew, subdirectories := old.Spool == "", *cmp.Or(a.Subdirectories, &old.Subdirectories)
+	isNew := old.Spool == ""
+	subdirectories := *cmp.Or(a.Subdirectories, &old.Subdirectories)
 	path := cmp.Or(s.Path, old.Spool, filepath.Join(a.Dir, config.InDir, s.Cluster))
 	var all, changes []edit.Setting
 	if !isNew && !isPath(old.Spool, path) {
@@ -397,10 +400,12 @@ func (c *Change) remove(list string, index int, path string) error {
 	}
 	after := lines()
 	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {
-		before, after = before[1:], after[1:]
+		before = before[1:]
+		after = after[1:]
 	}
 	for len(before) > 0 && len(after) > 0 && before[len(before)-1] == after[len(after)-1] {
-		before, after = before[:len(before)-1], after[:len(after)-1]
+		before = before[:len(before)-1]
+		after = after[:len(after)-1]
 	}
 	c.Edits = append(c.Edits, Edit{Path: path, Effect: "entry removed", Removed: before})
 	return nil

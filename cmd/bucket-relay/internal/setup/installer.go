@@ -163,11 +163,13 @@ func (in *installer) write(f file) error {
 	mode := fs.FileMode(0o600)
 	uid, gid := in.owner.IDs()
 	if !f.isSecret {
-		mode, uid = 0o640, -1
+		mode = 0o640
+		uid = -1
 	}
 	needsEntry := !f.isSecret && in.owner != nil && perm.IsSupported && !in.owner.HasOwnGroup()
 	if needsEntry {
-		mode, gid = 0o600, -1
+		mode = 0o600
+		gid = -1
 	}
 	if err := f.replace(mode, uid, gid); err != nil {
 		return err

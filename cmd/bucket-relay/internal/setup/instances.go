@@ -25,7 +25,8 @@ func readInstances(configFile string) (all []instance) {
 	for _, dir := range connectorDirs(configFile) {
 		entries, _ := os.ReadDir(dir) // only the package creates it
 		for _, e := range entries {
-			command, options := filepath.Base(dir), filepath.Join(dir, e.Name(), "options")
+			command := filepath.Base(dir)
+			options := filepath.Join(dir, e.Name(), "options")
 			if text, err := safepath.ReadFile(options); err == nil && IsTrustedFile(options) {
 				i := parseInstance(command, string(text))
 				i.unit = "bucket-relay-" + command + "@" + e.Name()
@@ -42,7 +43,8 @@ func parseInstance(command, options string) (i instance) {
 	previous, isOwn := "", true // the arguments after "--" belong to the command that each runs
 	for _, word := range arguments(options) {
 		if flag, value, ok := strings.Cut(word, "="); ok && strings.HasPrefix(flag, "-") {
-			previous, word = flag, value
+			previous = flag
+			word = value
 		}
 		switch {
 		case word == "--":
@@ -94,7 +96,8 @@ func arguments(options string) []string {
 // splitWords splits a text at white space that is neither quoted nor escaped.
 func splitWords(text string) (words []string) {
 	var word []rune
-	quote, isEscaped := rune(0), false
+	quote := rune(0)
+	isEscaped := false
 	for _, r := range text + " " {
 		switch {
 		case isEscaped:

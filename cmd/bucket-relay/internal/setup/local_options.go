@@ -115,12 +115,14 @@ func (p *Plan) KeepInvitedOptions() {
 		invited := config.Options(inToken).Central() // an invitation must not name a file of this machine
 		ofCopies := maps.Clone(invited)
 		delete(ofCopies, "ordered") // see UnorderedCopies
-		p.Local.Send, p.Local.Copy = p.Local.Send.withDefaults(cluster, invited), p.Local.Copy.withDefaults(cluster, ofCopies)
+		p.Local.Send = p.Local.Send.withDefaults(cluster, invited)
+		p.Local.Copy = p.Local.Copy.withDefaults(cluster, ofCopies)
 	}
 }
 
 func (o SpoolOptions) withDefaults(cluster string, defaults config.Options) SpoolOptions {
-	all, key := SpoolOptions{}, Spool{Cluster: cluster}
+	all := SpoolOptions{}
+	key := Spool{Cluster: cluster}
 	maps.Copy(all, o)
 	all[key] = config.Options{}
 	maps.Copy(all[key], defaults)

@@ -175,7 +175,8 @@ func (c *Change) handOver(in *installer) error {
 		}
 	}
 	for _, h := range all {
-		h.From, h.To = c.Owner, c.NewOwner
+		h.From = c.Owner
+		h.To = c.NewOwner
 		if err := in.handOver(h, hasQueues[h.Path]); err != nil {
 			return fmt.Errorf("give %s to the user %s: %w", h.Path, h.To.Name, err)
 		}
@@ -200,7 +201,8 @@ func (in *installer) handOver(h perm.Handover, hasQueues bool) (err error) {
 // shareLinked finds a person's queued files that also have a name elsewhere, and lets the new user read them.
 // A change of owner would take the original from that person.
 func (in *installer) shareLinked(h perm.Handover) (linked map[perm.FileID]bool, _ error) {
-	linked, names := map[perm.FileID]bool{}, map[perm.FileID][]string{}
+	linked = map[perm.FileID]bool{}
+	names := map[perm.FileID][]string{}
 	err := walkVisible(h.Path, true, func(name string, isDir bool) error {
 		if info, err := os.Lstat(filepath.Join(h.Path, name)); err == nil && !isDir && filepath.Dir(name) != "." {
 			uid, _ := perm.IDs(info)

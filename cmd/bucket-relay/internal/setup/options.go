@@ -188,7 +188,8 @@ func ParseOptionChanges(values []string) (clusters []string, on, off config.Opti
 		if len(v.Off) == 0 || len(v.On) > 0 {
 			clusters = append(clusters, v.Target)
 		}
-		on, off = on.Edited(config.OptionsByCluster{v.Cluster: v.On}, nil), off.Edited(config.OptionsByCluster{v.Cluster: v.Off}, nil)
+		on = on.Edited(config.OptionsByCluster{v.Cluster: v.On}, nil)
+		off = off.Edited(config.OptionsByCluster{v.Cluster: v.Off}, nil)
 	}
 	if err := config.CheckOptionChange(on, off); err != nil {
 		return nil, nil, nil, fmt.Errorf("--collect: %w", err)

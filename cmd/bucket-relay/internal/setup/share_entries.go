@@ -20,7 +20,8 @@ func (in *installer) shareOpen(dir *os.File, s sharing) error {
 	if err != nil {
 		return err
 	}
-	users, owner := []*userdb.User{s.user}, perm.Owner(info)
+	users := []*userdb.User{s.user}
+	owner := perm.Owner(info)
 	switch {
 	case owner.UID == s.user.UID && (!s.files || owner.UID == 0):
 		return nil

@@ -6,7 +6,8 @@ import "slices"
 // It reads only Servers, Nodes and Collecting, so every raft server can explain the leader's decision.
 func (p Policy) KeepReason(id string, s State) string {
 	isVoter := slices.ContainsFunc(s.Servers, func(v Server) bool { return v.ID == id && v.Voter })
-	all, others := countNames(s, ""), countNames(s, id)
+	all := countNames(s, "")
+	others := countNames(s, id)
 	switch {
 	case s.Collecting[id]:
 		return "its inboxes would miss files"

@@ -74,7 +74,8 @@ func (l *Loop) Reasons() map[string]string {
 // Run reconciles until ctx ends. Call it when this node becomes leader. It first waits for a
 // barrier, and then evaluates periodically and on every gossip event.
 func (l *Loop) Run(ctx context.Context) {
-	l.memory, l.failed = nil, nil
+	l.memory = nil
+	l.failed = nil
 	defer l.reasons.Store(nil)
 	defer l.successors.Store(nil)
 	for backoff := new(retry.Backoff); l.Raft.Barrier(ctx) != nil; {
@@ -114,7 +115,8 @@ func (l *Loop) step(ctx context.Context) (wait time.Duration, more bool) {
 	s := newSituation(time.Now(), l.Self, l.Policy, l.Members.Members(), state)
 	l.memory.remember(s)
 	s.classify()
-	reasons, successors := s.reasons(), s.successors()
+	reasons := s.reasons()
+	successors := s.successors()
 	l.reasons.Store(&reasons)
 	l.successors.Store(&successors)
 	if next, ok := l.choose(s); ok {
@@ -137,7 +139,8 @@ func (l *Loop) choose(s *situation) (chosen Action, found bool) {
 			still[a.key()] = f
 		}
 		if !found && !s.now.Before(f.until) {
-			chosen, found = a, true
+			chosen = a
+			found = true
 		}
 	}
 	l.failed = still

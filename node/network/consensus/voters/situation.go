@@ -75,7 +75,8 @@ func newSituation(now time.Time, self string, policy Policy, members []Member, s
 
 // classify determines the name holders, the rejected members, the voters and the standby voters.
 func (s *situation) classify() {
-	s.holder, s.rejected = make(map[string]string), make(map[string]string)
+	s.holder = make(map[string]string)
+	s.rejected = make(map[string]string)
 	s.assignNames()
 	for _, m := range s.members {
 		if reason := s.rejectionReason(m); reason != "" {
@@ -231,14 +232,16 @@ func (m *memory) remember(s *situation) {
 		a.trackResponses(s, id)
 		now[id] = a
 	}
-	*m, s.memory = now, now
+	*m = now
+	s.memory = now
 }
 
 // trackLiveness records since when neither gossip nor raft has had contact with a node. That is the
 // time at which gossip saw the node fail or, if it is later, the time of raft's last contact.
 func (a *absence) trackLiveness(s *situation, id string) {
 	if s.alive(id) || s.Contacts[id].Recent {
-		a.seen, a.deadSince = s.now, time.Time{}
+		a.seen = s.now
+		a.deadSince = time.Time{}
 		return
 	}
 	if !a.deadSince.IsZero() {
@@ -257,7 +260,8 @@ func (a *absence) trackLiveness(s *situation, id string) {
 func (a *absence) trackResponses(s *situation, id string) {
 	server, in := s.server[id]
 	if !in || server.Voter || s.Contacts[id].Recent || !s.alive(id) {
-		a.heard, a.silentSince = s.now, time.Time{}
+		a.heard = s.now
+		a.silentSince = time.Time{}
 		return
 	}
 	if a.silentSince.IsZero() {

@@ -26,7 +26,8 @@ func (s *situation) readyStandbys() []string {
 // because with two voters the failure of either stops the network.
 // A replaced voter and its successor count once, or the replaced voter would never be demoted.
 func (s *situation) target() int {
-	candidates, seats := append(s.staying(), s.readyStandbys()...), 0
+	candidates := append(s.staying(), s.readyStandbys()...)
+	seats := 0
 	for _, id := range candidates {
 		if !s.replaced(id) || !slices.Contains(candidates, s.holder[s.name(id)]) {
 			seats++

@@ -83,17 +83,20 @@ func (c *contacts) silent(id string) <-chan struct{} {
 // record records the outcome of a request. Any response counts as contact.
 func (c *contacts) record(id string, err error) {
 	c.mu.Lock()
-	k, now := c.ofLocked(id), time.Now()
+	k := c.ofLocked(id)
+	now := time.Now()
 	was := *k
 	if err == nil {
-		k.Last, k.Silent = now, false
+		k.Last = now
+		k.Silent = false
 	} else if !k.Silent {
 		k.Silent = true
 		k.recovered = make(chan struct{})
 		k.silence = silence{since: now}
 	}
 	if err != nil {
-		k.silence.tried, k.silence.err = now, err
+		k.silence.tried = now
+		k.silence.err = err
 	}
 	c.mu.Unlock()
 	if err == nil && was.Silent {
@@ -110,7 +113,8 @@ func (c *contacts) acknowledged(id string, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.ofLocked(id)
-	k.Index, k.AcknowledgedAt = index, time.Now()
+	k.Index = index
+	k.AcknowledgedAt = time.Now()
 }
 
 // confirmed records that a node accepted this node as its leader. sent is the time at which the
@@ -126,7 +130,8 @@ func (c *contacts) confirmed(id string, sent time.Time) {
 // warn logs one warning for each live node that has been silent for warnAfter. It skips dead nodes,
 // because package membership already logs those.
 func (c *contacts) warn(alive func(id string) bool) {
-	warned, now := map[string]error{}, time.Now()
+	warned := map[string]error{}
+	now := time.Now()
 	c.mu.Lock()
 	for id, k := range c.byID {
 		s := &k.silence
@@ -135,7 +140,8 @@ func (c *contacts) warn(alive func(id string) bool) {
 		case !alive(id):
 			s.since = now // restart the timer until the node is alive again
 		case now.Sub(s.since) >= warnAfter && now.Sub(s.tried) < warnRecent:
-			s.warned, warned[id] = true, s.err
+			s.warned = true
+			warned[id] = s.err
 		}
 	}
 	c.mu.Unlock()

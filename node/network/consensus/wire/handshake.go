@@ -124,7 +124,8 @@ func readHandshake(r io.Reader) (handshake, error) {
 	if err != nil || generation == 0 || suffix != strconv.FormatUint(generation, 10) {
 		return handshake{}, errNoHandshake
 	}
-	h.network, h.generation = network, generation
+	h.network = network
+	h.generation = generation
 	return h, nil
 }
 

@@ -63,12 +63,14 @@ func open(path string, access, share uint32) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	rights, disposition := uint32(0), uint32(windows.OPEN_EXISTING)
+	rights := uint32(0)
+	disposition := uint32(windows.OPEN_EXISTING)
 	if access&windows.FILE_SHARE_READ != 0 {
 		rights |= windows.GENERIC_READ
 	}
 	if access&windows.FILE_SHARE_WRITE != 0 {
-		rights, disposition = rights|windows.GENERIC_WRITE, windows.OPEN_ALWAYS
+		rights |= windows.GENERIC_WRITE
+		disposition = windows.OPEN_ALWAYS
 	}
 	if access&windows.FILE_SHARE_DELETE != 0 {
 		rights |= windows.DELETE

@@ -75,7 +75,8 @@ func (s *Schedule[F]) cutBatch(files []F, limit batchLimit, freeDescriptors int)
 		default:
 			descriptors++
 		}
-		n, bytes = n+1, bytes+size
+		n++
+		bytes += size
 	}
 	return n, descriptors
 }

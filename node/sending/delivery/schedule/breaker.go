@@ -102,7 +102,8 @@ func (s *Schedule[F]) Recover() { s.breaker.Health = Health{} }
 // more probes. The long delays then continue, so a frequent signal costs little.
 func (s *Schedule[F]) EndBackoff(now time.Time) {
 	if !s.breaker.OK() {
-		s.breaker.Until, s.breaker.signaled = now, now
+		s.breaker.Until = now
+		s.breaker.signaled = now
 	}
 }
 
@@ -116,7 +117,8 @@ func (s *Schedule[F]) RestartBackoff(now time.Time) {
 // RetryAt returns when the next probe or trial request may start. ok is false if the collector is
 // healthy, or if a request or probe has to end first.
 func (s *Schedule[F]) RetryAt() (at time.Time, ok bool) {
-	b, blocking := &s.breaker, s.inFlight.requests()
+	b := &s.breaker
+	blocking := s.inFlight.requests()
 	if b.State == Failing { // see takeTrial
 		blocking = s.inFlight.small
 	}

@@ -65,7 +65,8 @@ func (b *budget) record(now time.Time, load int64, took, roundTrip time.Duration
 		b.least = sending
 	}
 	target := max(flightTime+roundTrip, 2*b.least)
-	work, fitting := float64(b.work), float64(load)*target.Seconds()/sending.Seconds()
+	work := float64(b.work)
+	fitting := float64(load) * target.Seconds() / sending.Seconds()
 	if sending <= target {
 		b.set(max(work, fitting))
 	} else {

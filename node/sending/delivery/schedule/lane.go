@@ -18,7 +18,8 @@ func (l *lane[F]) push(f F) {
 // requeue inserts the files of one request at the front, but behind files that were claimed
 // earlier, because another request may have failed first.
 func (l *lane[F]) requeue(files []F) {
-	i, first := 0, files[0].Position()
+	i := 0
+	first := files[0].Position()
 	for i < len(l.files) && l.files[i].Position().before(first) {
 		i++
 	}
@@ -35,7 +36,8 @@ func (l *lane[F]) merge(files []F) {
 	merged := make([]F, 0, len(l.files)+len(files))
 	for _, f := range l.files {
 		for len(files) > 0 && files[0].Position().before(f.Position()) {
-			merged, files = append(merged, files[0]), files[1:]
+			merged = append(merged, files[0])
+			files = files[1:]
 		}
 		merged = append(merged, f)
 	}

@@ -136,7 +136,8 @@ func (s *Schedule[F]) Requeue(files []F) {
 		return
 	}
 	for len(files) > 0 {
-		l, n := s.laneOf(files[0]), 1
+		l := s.laneOf(files[0])
+		n := 1
 		for n < len(files) && s.laneOf(files[n]) == l {
 			n++
 		}

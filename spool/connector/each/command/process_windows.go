@@ -112,7 +112,9 @@ func startGroup(cmd *exec.Cmd, attemptVar string) error {
 	}
 	handleErr := cmd.Process.WithHandle(func(process uintptr) { err = resumeIn(job, windows.Handle(process)) })
 	if err = errors.Join(handleErr, err); err != nil {
-		_, _ = cmd.Process.Kill(), cmd.Wait() // it has never run
+		// it has never run
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
 		cmd.Process = nil
 	}
 	return err

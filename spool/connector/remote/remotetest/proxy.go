@@ -41,7 +41,8 @@ func newProxy(t testing.TB, to string) *Proxy {
 func (p *Proxy) BreakAt(n int, fault func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.left, p.fault = n, fault
+	p.left = n
+	p.fault = fault
 }
 
 // Steps returns the number of steps so far.
@@ -52,7 +53,10 @@ func (p *Proxy) Steps() int {
 }
 
 func (p *Proxy) forward(from, to net.Conn, lastSender *atomic.Pointer[net.Conn]) {
-	defer func() { _, _ = from.Close(), to.Close() }()
+	defer func() {
+		_ = from.Close()
+		_ = to.Close()
+	}()
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buf)

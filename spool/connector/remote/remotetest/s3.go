@@ -116,9 +116,13 @@ func versity(t testing.TB, root string, options ...string) *Server {
 	address := fmt.Sprint("127.0.0.1:", nodetest.FreePort(t))
 	cmd := exec.Command(path, slices.Concat([]string{"--port", address, "--quiet", "--keep-alive", "posix"}, options, []string{root})...)
 	var log nodetest.Log
-	cmd.Env, cmd.Stderr = []string{"ROOT_ACCESS_KEY=" + AccessKey, "ROOT_SECRET_KEY=" + SecretKey}, &log
+	cmd.Env = []string{"ROOT_ACCESS_KEY=" + AccessKey, "ROOT_SECRET_KEY=" + SecretKey}
+	cmd.Stderr = &log
 	must(t, cmd.Start())
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
 	nodetest.Eventually(t, "versitygw to listen", func() (bool, string) {
 		c, err := net.Dial("tcp", address)
 		return err == nil && c.Close() == nil, fmt.Sprint(err)
@@ -180,7 +184,8 @@ type fakeUpload struct {
 func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, readErr := io.ReadAll(r.Body)
 	bucket, key, _ := strings.Cut(r.URL.Path[1:], "/")
-	path, query := filepath.Join(f.root, bucket, key), r.URL.Query()
+	path := filepath.Join(f.root, bucket, key)
+	query := r.URL.Query()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	_, bucketErr := os.Stat(filepath.Join(f.root, bucket))
@@ -242,7 +247,8 @@ func (f *fakeS3) multipart(w http.ResponseWriter, r *http.Request, key, path str
 	case id == "" && r.Method == http.MethodPost:
 		id = rand.Text()
 		f.uploads[id] = &fakeUpload{key, r.Header.Get(fingerprintHeader), map[int][]byte{}}
-		root, text = "InitiateMultipartUploadResult", "<UploadId>"+id+"</UploadId>"
+		root = "InitiateMultipartUploadResult"
+		text = "<UploadId>" + id + "</UploadId>"
 	case id == "":
 		root = "ListMultipartUploadsResult"
 		for id, u := range f.uploads {
@@ -251,7 +257,8 @@ func (f *fakeS3) multipart(w http.ResponseWriter, r *http.Request, key, path str
 	case u == nil:
 		S3Error(w, http.StatusNotFound, "NoSuchUpload")
 	case r.Method == http.MethodGet:
-		root, text = "ListPartsResult", strings.Repeat("<Part></Part>", len(u.parts))
+		root = "ListPartsResult"
+		text = strings.Repeat("<Part></Part>", len(u.parts))
 	case r.Method == http.MethodPut:
 		n, _ := strconv.Atoi(r.URL.Query().Get("partNumber")) // a wrong number damages the object
 		u.parts[n] = body
@@ -265,7 +272,8 @@ func (f *fakeS3) multipart(w http.ResponseWriter, r *http.Request, key, path str
 		}
 		if f.store(w, r, path, u.fingerprint, content.Bytes()) {
 			delete(f.uploads, id)
-			root, text = "CompleteMultipartUploadResult", "<Bucket>orders</Bucket>"
+			root = "CompleteMultipartUploadResult"
+			text = "<Bucket>orders</Bucket>"
 		}
 	}
 	if root != "" {

@@ -69,7 +69,8 @@ func (c Target) OpenSource(t testing.TB) remote.Source {
 // Files returns the content of all files in Dir by their paths, including hidden ones.
 func (s *Server) Files(t testing.TB) map[string]string {
 	t.Helper()
-	files, dir := map[string]string{}, os.DirFS(s.Dir)
+	files := map[string]string{}
+	dir := os.DirFS(s.Dir)
 	_ = fs.WalkDir(dir, ".", func(path string, e fs.DirEntry, err error) error { // a missing file fails the comparison
 		if err == nil && !e.IsDir() {
 			if content, err := fs.ReadFile(dir, path); err == nil {

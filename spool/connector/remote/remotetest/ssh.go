@@ -79,7 +79,8 @@ func OpenSSH(t testing.TB, root string) *Server { return OpenSSHWith(t, root, ""
 // as inetd does, so no process outlives the test.
 func OpenSSHWith(t testing.TB, root, lines string) *Server {
 	t.Helper()
-	path, keys := program(t, "BUCKET_RELAY_SSHD"), newSSHKeys(t)
+	path := program(t, "BUCKET_RELAY_SSHD")
+	keys := newSSHKeys(t)
 	me, err := user.Current()
 	must(t, err)
 	if me.Username == "nobody" {
@@ -114,7 +115,8 @@ const passwordHash = "$6$relay$tNLt8hZxu3DipwKQOyIH5E9HlcpglqbB2QeXv31R4ayjGg.ck
 // ProFTPDWith is ProFTPD with further lines for the configuration. It runs one process for each connection.
 func ProFTPDWith(t testing.TB, root, lines string) *Server {
 	t.Helper()
-	path, keys := program(t, "BUCKET_RELAY_PROFTPD"), newSSHKeys(t)
+	path := program(t, "BUCKET_RELAY_PROFTPD")
+	keys := newSSHKeys(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
@@ -146,7 +148,8 @@ func serveProgram(t testing.TB, log, path string, args ...string) (address strin
 		}
 		defer func() { _ = socket.Close() }()
 		cmd := exec.Command(path, args...)
-		cmd.Stdin, cmd.Stdout = socket, socket
+		cmd.Stdin = socket
+		cmd.Stdout = socket
 		_ = cmd.Run() // fails for every connection that a test breaks
 	})
 }

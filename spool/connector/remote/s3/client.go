@@ -205,7 +205,8 @@ func (c *client) roundTrip(ctx context.Context, deadline *deadline, to route, r 
 	res := &response{op: r.op, host: req.URL.Host}
 	reply, err := c.transport.RoundTrip(req)
 	if err == nil {
-		res.status, res.header = reply.StatusCode, reply.Header
+		res.status = reply.StatusCode
+		res.header = reply.Header
 		if r.op == getObject && res.status < http.StatusMultipleChoices {
 			deadline.timer.Stop()
 			res.content = objectBody{reply.Body, deadline}
@@ -248,7 +249,8 @@ func (c *client) sign(ctx context.Context, to route, r request) (*http.Request, 
 		return nil, err
 	}
 	target := c.endpoint.url(to, r.key)
-	target.RawPath, target.RawQuery = s3utils.EncodePath(target.Path), s3utils.QueryEncode(r.query)
+	target.RawPath = s3utils.EncodePath(target.Path)
+	target.RawQuery = s3utils.QueryEncode(r.query)
 	req, err := http.NewRequestWithContext(ctx, r.op.method(), target.String(), nil)
 	if err != nil {
 		return nil, err

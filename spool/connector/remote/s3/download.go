@@ -83,7 +83,8 @@ func (d *download) receive(ctx context.Context, offset int64) error {
 	var hashing sync.WaitGroup
 	defer hashing.Wait()
 	size := min(512<<10, d.version.Size+1)
-	buffer, other := make([]byte, size), make([]byte, size)
+	buffer := make([]byte, size)
+	other := make([]byte, size)
 	for at := start; ; buffer, other = other, buffer {
 		n, readErr := res.content.Read(buffer)
 		fresh := buffer[min(max(offset-at, 0), int64(n)):n] // a store may ignore the range

@@ -88,14 +88,16 @@ func (e endpoint) redirect(from route, err *responseError) route {
 
 // amazonHost returns the endpoint of Amazon S3 for a region.
 func (e endpoint) amazonHost(region string) string {
-	service, location := "s3", "."+region
+	service := "s3"
+	location := "." + region
 	if e.fips {
 		service = "s3-fips"
 	}
 	if zone := directoryBucket.FindStringSubmatch(e.bucket); zone != nil {
 		service = strings.Replace(service, "s3", "s3express", 1) + "-" + zone[1]
 	} else if e.accelerate {
-		service, location = "s3-accelerate", ""
+		service = "s3-accelerate"
+		location = ""
 	}
 	if e.dualStack {
 		service += ".dualstack"
@@ -126,7 +128,8 @@ func (e endpoint) url(to route, key string) *url.URL {
 		u.Scheme = e.configured.Scheme
 	}
 	if e.isVirtualHosted(u) {
-		u.Host, u.Path = e.bucket+"."+to.host, "/"+key
+		u.Host = e.bucket + "." + to.host
+		u.Path = "/" + key
 	}
 	return u
 }

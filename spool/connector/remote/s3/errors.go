@@ -174,7 +174,8 @@ func (e *transportError) failure() *remote.Failure {
 			Remedy: "check the rules of the proxy, the user and password in HTTPS_PROXY, and NO_PROXY",
 		}
 		if status >= http.StatusInternalServerError {
-			f.Cause, f.Remedy = remote.Unreachable, "if this persists, check the address, the proxy and the store"
+			f.Cause = remote.Unreachable
+			f.Remedy = "if this persists, check the address, the proxy and the store"
 		}
 		return f
 	}

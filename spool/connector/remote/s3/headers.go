@@ -53,7 +53,8 @@ func parseHeaders(cfg Config) (headers, error) {
 	h := headers{}
 	for _, line := range lines {
 		name, value, ok := strings.Cut(line, ":")
-		name, value = http.CanonicalHeaderKey(name), strings.TrimSpace(value)
+		name = http.CanonicalHeaderKey(name)
+		value = strings.TrimSpace(value)
 		switch {
 		case !ok || !headerName.MatchString(name):
 			return nil, errors.New("--header must have the form 'Name: value'")

@@ -76,7 +76,8 @@ func readAWSFile(variable, name string) (f awsFile, err error) {
 			err = fmt.Errorf("%s is not a valid INI file: %w", f.path, err)
 		}
 	case os.Getenv(variable) != "" && errors.Is(err, fs.ErrNotExist):
-		f.unread, err = fmt.Errorf("%s names %s, which does not exist", variable, f.path), nil
+		f.unread = fmt.Errorf("%s names %s, which does not exist", variable, f.path)
+		err = nil
 	case os.Getenv(variable) == "" && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
 		// A service may be unable to enter its home directory.
 		if _, statErr := os.Stat(f.path); statErr == nil {
@@ -109,19 +110,25 @@ func parseINI(text string) (map[string]section, error) {
 			if sections[name] == nil {
 				sections[name] = section{}
 			}
-			current, parent = sections[name], ""
+			current = sections[name]
+			parent = ""
 			continue
 		}
 		setting := settingLine.FindStringSubmatch(line)
 		if setting == nil || current == nil {
 			return nil, fmt.Errorf("line %d is neither a [section] nor a setting in a section", i+1)
 		}
-		name, indent := strings.ToLower(setting[1]), strings.Index(raw, line)
+		name := strings.ToLower(setting[1])
+		indent := strings.Index(raw, line)
 		if parent != "" && indent > parentIndent {
 			delete(current, parent)
 			name = parent + "." + name
-		} else if parent, parentIndent = "", indent; setting[2] == "" {
-			parent = name
+		} else {
+			parent = ""
+			parentIndent = indent
+			if setting[2] == "" {
+				parent = name
+			}
 		}
 		current[name] = settingValue(name, setting[2])
 	}
@@ -163,7 +170,8 @@ func splitWords(line string, windows bool) (words []string, ok bool) {
 	var quote byte
 	inWord := false
 	for i := 0; i < len(line); i++ {
-		c, next := line[i], line[i+1:min(i+2, len(line))]
+		c := line[i]
+		next := line[i+1 : min(i+2, len(line))]
 		isQuote := c == '"' || (c == '\'' && !windows)
 		switch {
 		case c == '\\' && isEscapable(next, quote, windows):
@@ -179,9 +187,11 @@ func splitWords(line string, windows bool) (words []string, ok bool) {
 			if inWord {
 				words = append(words, string(word))
 			}
-			word, inWord = nil, false
+			word = nil
+			inWord = false
 		default:
-			word, inWord = append(word, c), true
+			word = append(word, c)
+			inWord = true
 		}
 	}
 	if inWord {

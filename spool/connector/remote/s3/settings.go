@@ -84,10 +84,12 @@ func resolve(cfg Config) (s settings, err error) {
 	var errs []error
 	// choice returns the value of a variable or else of a setting, which must be one of the allowed ones.
 	choice := func(allowed []string, variable string, names ...string) string {
-		source, value := variable, os.Getenv(variable)
+		source := variable
+		value := os.Getenv(variable)
 		for _, name := range names {
 			if value == "" {
-				source, value = fmt.Sprintf("%s in the AWS profile %s", name, p.name), p.settings[name]
+				source = fmt.Sprintf("%s in the AWS profile %s", name, p.name)
+				value = p.settings[name]
 			}
 		}
 		if value = strings.ToLower(value); value != "" && !slices.Contains(allowed, value) {

@@ -63,7 +63,8 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 	if enter == nil {
 		query.Set("delimiter", "/")
 	}
-	filter, tokens := directoryFilter{enter: enter, isEntered: true}, map[string]bool{"": true}
+	filter := directoryFilter{enter: enter, isEntered: true}
+	tokens := map[string]bool{"": true}
 	for {
 		var result listResult
 		var entries []remote.Entry
@@ -221,18 +222,21 @@ func (s *Source) failure(err error) error {
 	f := e.failure(s.client.endpoint.bucket)
 	switch {
 	case e.op == listObjects && f.Cause == remote.Missing:
-		f.MayConcernFile, f.Remedy = false, "correct the URL or --endpoint"
+		f.MayConcernFile = false
+		f.Remedy = "correct the URL or --endpoint"
 	case e.op == listObjects:
 		f.MayConcernFile = false
 		if f.ConcernsFile() {
-			f.Cause, f.Remedy = remote.ServerError, remedyServer
+			f.Cause = remote.ServerError
+			f.Remedy = remedyServer
 		}
 	case e.code == "NoSuchKey":
 		return remote.ErrGone
 	case e.status == http.StatusPreconditionFailed, e.status == http.StatusRequestedRangeNotSatisfiable:
 		return remote.ErrChanged
 	case e.code == "InvalidObjectState", e.code == "ObjectNotInActiveTierError":
-		f.Cause, f.Remedy = remote.Rejected, "the object is archived: restore it, or leave it out with --exclude"
+		f.Cause = remote.Rejected
+		f.Remedy = "the object is archived: restore it, or leave it out with --exclude"
 	case e.status == http.StatusForbidden && e.op == headObject: // a response to HEAD has no code
 		f.Remedy = remedyRead
 	case f.Cause == remote.Rejected, f.Cause == remote.Conflict:

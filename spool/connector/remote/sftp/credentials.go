@@ -38,7 +38,9 @@ func readCredentials(cfg Config) (c credentials, err error) {
 	if _, encrypted := errors.AsType[*ssh.PassphraseMissingError](err); encrypted {
 		var passphrase string
 		if cfg.PassphraseFile == "" {
-			passphrase, c = c.password, credentials{} // the server must not see the passphrase
+			// the server must not see the passphrase
+			passphrase = c.password
+			c = credentials{}
 		} else if passphrase, err = readSecret(cfg.PassphraseFile); err != nil {
 			return c, fmt.Errorf("cannot read the passphrase: %w", err)
 		}

@@ -93,7 +93,8 @@ func (dl *download) run(d remoteDir) (err error) {
 
 // openFailure describes an error response to the open.
 func (dl *download) openFailure(err error) error {
-	err, isMissing := dl.fileFailure(dl.version.Name, "read the file", err), errors.Is(err, fs.ErrNotExist)
+	isMissing := errors.Is(err, fs.ErrNotExist)
+	err = dl.fileFailure(dl.version.Name, "read the file", err)
 	if !isMissing || errors.Is(err, remote.ErrGone) {
 		return err
 	}

@@ -93,17 +93,21 @@ func (s *Server) failure(c *conn, err error) error {
 	f := &remote.Failure{MayConcernFile: true, Reason: fmt.Sprintf("%s cannot %s (%s)", s.address, request.action, statusText(err))}
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		f.Cause, f.Reason = remote.Denied, fmt.Sprintf("%s denies user %s permission to %s", s.address, s.user, request.action)
+		f.Cause = remote.Denied
+		f.Reason = fmt.Sprintf("%s denies user %s permission to %s", s.address, s.user, request.action)
 		f.Remedy = "ask the server's operator which names, sizes and requests that user is allowed"
 	case errors.Is(err, fs.ErrNotExist):
-		f.Cause, f.Remedy = remote.Missing, "create the directory, or correct the URL"
+		f.Cause = remote.Missing
+		f.Remedy = "create the directory, or correct the URL"
 	case hasStatus(err, sftp.ErrSSHFxOpUnsupported):
-		f.Cause, f.Remedy = remote.Unsupported, "try --in-place together with --overwrite, which needs the fewest features"
+		f.Cause = remote.Unsupported
+		f.Remedy = "try --in-place together with --overwrite, which needs the fewest features"
 	default:
 		if full := s.checkSpace(c); full != nil {
 			return full
 		}
-		f.Cause, f.Remedy = remote.ServerError, "if this persists, ask the server's operator to check the free space, the quota, the size limit and the log"
+		f.Cause = remote.ServerError
+		f.Remedy = "if this persists, ask the server's operator to check the free space, the quota, the size limit and the log"
 	}
 	if request.advice != "" {
 		f.Remedy = request.advice + "; otherwise " + f.Remedy

@@ -230,7 +230,8 @@ func (d remoteDir) compare(name string, f *remote.File) (size int64, content com
 		return 0, differs, err
 	}
 	defer func() { _ = in.Close() }() // opened for reading
-	theirs, ours := make([]byte, min(st.Size(), 1<<20)), make([]byte, min(st.Size(), 1<<20))
+	theirs := make([]byte, min(st.Size(), 1<<20))
+	ours := make([]byte, min(st.Size(), 1<<20))
 	for at := int64(0); at < st.Size(); at += int64(len(ours)) {
 		n := min(int64(len(ours)), st.Size()-at)
 		if _, err := f.Content.ReadAt(ours[:n], at); err != nil {

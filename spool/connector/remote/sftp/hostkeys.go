@@ -60,7 +60,8 @@ func readHostKeys(address string, files []string) (*hostKeys, error) {
 			return nil, k.failure("cannot read the known hosts: " + err.Error())
 		}
 		for i, text := range strings.Split(string(text), "\n") {
-			source, fields := fmt.Sprintf("%s:%d", file, i+1), strings.Fields(text)
+			source := fmt.Sprintf("%s:%d", file, i+1)
+			fields := strings.Fields(text)
 			if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
 				continue
 			}
@@ -82,7 +83,8 @@ func readHostKeys(address string, files []string) (*hostKeys, error) {
 
 func parseHostLine(fields []string, source string) (line hostLine, ok bool) {
 	if fields[0] == markerAuthority || fields[0] == markerRevoked {
-		line.marker, fields = fields[0], fields[1:]
+		line.marker = fields[0]
+		fields = fields[1:]
 	}
 	if len(fields) < 3 {
 		return line, false

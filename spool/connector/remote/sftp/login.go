@@ -134,7 +134,8 @@ func (l *login) config() *ssh.ClientConfig {
 		return nil
 	}
 	config.AuthCallback = func(state *ssh.ClientAuthContext) (ssh.AuthMethod, error) {
-		l.methods, l.isPartial = state.AllowedMethods, len(state.PartialSuccessMethods) > 0
+		l.methods = state.AllowedMethods
+		l.isPartial = len(state.PartialSuccessMethods) > 0
 		return nil, nil // the library chooses among config.Auth
 	}
 	if len(l.signers) > 0 {

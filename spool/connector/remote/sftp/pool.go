@@ -131,7 +131,8 @@ func (p *pool) open(ctx context.Context) (*conn, error) {
 	case err == nil:
 		p.inUse++
 	case p.inUse+len(p.idle) > 0 && ctx.Err() == nil:
-		p.limitedUntil, err = time.Now().Add(limitTime), nil
+		p.limitedUntil = time.Now().Add(limitTime)
+		err = nil
 		p.forgetRejection() // a limit can look like wrong credentials, and must not block the login after a logout
 	}
 	return c, err
@@ -198,7 +199,8 @@ func (p *pool) closeIdle() {
 	for _, c := range p.idle {
 		c.abort()
 	}
-	p.idle, p.limitedUntil = nil, time.Time{}
+	p.idle = nil
+	p.limitedUntil = time.Time{}
 	p.closeExpiredLocked() // stops the timer
 }
 

@@ -42,7 +42,8 @@ func (d remoteDir) probeWithRename(name string) error {
 	if err := d.checkRenames(name); err != nil {
 		return err
 	}
-	first, second := d.temp.fixed(name), d.temp.fixed("2-"+name)
+	first := d.temp.fixed(name)
+	second := d.temp.fixed("2-" + name)
 	switch {
 	case d.temp.hasDir(): // the rename must show that the destination directory accepts files
 		second = tempName(DefaultTempName).fixed(name)

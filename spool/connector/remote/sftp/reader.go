@@ -117,7 +117,8 @@ func newChunk(offset, length int64) *chunk {
 func (c *chunk) read(in io.ReaderAt) {
 	defer close(c.done)
 	n, err := in.ReadAt(c.data, c.offset) // repeats a short read
-	c.data, c.err = c.data[:n], err
+	c.data = c.data[:n]
+	c.err = err
 	if err == io.EOF {
 		c.err = errEndOfFile
 	}

@@ -41,7 +41,8 @@ func ScanHostKey(ctx context.Context, cfg Config, fallback string) (HostKey, err
 	var sources []*hostKeys
 	for _, files := range [][]string{s.knownHosts, {fallback}} {
 		if k, err := readHostKeys(s.address, files); err == nil { // otherwise the host key needs a confirmation
-			sources, all.lines = append(sources, k), append(all.lines, k.lines...)
+			sources = append(sources, k)
+			all.lines = append(all.lines, k.lines...)
 		}
 	}
 	presented, err := s.presentedKey(ctx, all)
@@ -50,7 +51,8 @@ func ScanHostKey(ctx context.Context, cfg Config, fallback string) (HostKey, err
 	}
 	key, signer := presented, presented
 	if cert, ok := key.(*ssh.Certificate); ok {
-		key, signer = cert.Key, cert.SignatureKey
+		key = cert.Key
+		signer = cert.SignatureKey
 	}
 	if all.isRevoked(key) || all.isRevoked(signer) {
 		return HostKey{}, all.verify(s.address, nil, presented)
@@ -58,11 +60,13 @@ func ScanHostKey(ctx context.Context, cfg Config, fallback string) (HostKey, err
 	found := HostKey{Address: s.address, Type: key.Type(), Fingerprint: ssh.FingerprintSHA256(key)}
 	for _, k := range sources {
 		if k.verify(s.address, nil, presented) == nil {
-			found.IsTrusted, found.KnownHosts = true, k.format(k.trusted())
+			found.IsTrusted = true
+			found.KnownHosts = k.format(k.trusted())
 			return found, nil
 		}
 	}
-	found.HasChanged, found.KnownHosts = len(all.trusted()) > 0, all.format([]hostLine{{key: key}})
+	found.HasChanged = len(all.trusted()) > 0
+	found.KnownHosts = all.format([]hostLine{{key: key}})
 	return found, nil
 }
 
@@ -75,7 +79,8 @@ func (s *Server) presentedKey(ctx context.Context, known *hostKeys) (ssh.PublicK
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = tcp.Close() }) // it carries no data
-	l, keys := &login{Server: s, hostKeys: known}, make(chan ssh.PublicKey, 1)
+	l := &login{Server: s, hostKeys: known}
+	keys := make(chan ssh.PublicKey, 1)
 	config := l.config()
 	config.HostKeyCallback = func(_ string, _ net.Addr, key ssh.PublicKey) error {
 		keys <- key

@@ -136,7 +136,8 @@ func newServer(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.cfg, s.pool.dial = cfg, s.dial
+	s.cfg = cfg
+	s.pool.dial = s.dial
 	return s, nil
 }
 

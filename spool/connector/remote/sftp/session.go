@@ -57,7 +57,8 @@ func (c *conn) startSFTP(progressTimeout time.Duration) (sessionOutput, error) {
 	rest, _ := io.ReadAll(io.LimitReader(buffered, maxOutputBytes))
 	complaint, _ := io.ReadAll(io.LimitReader(stderr, maxOutputBytes))
 	text, _, _ := bytes.Cut(append(recorded.prefix, rest...), []byte{0}) // the first SFTP packet begins with a zero
-	output.stdout, output.stderr = string(text), cmp.Or(string(complaint), output.stderr)
+	output.stdout = string(text)
+	output.stderr = cmp.Or(string(complaint), output.stderr)
 	return output, err
 }
 
@@ -116,7 +117,8 @@ func (s *Server) accountFailure(output sessionOutput, err error, timedOut bool) 
 		f.Reason += fmt.Sprintf("the account's shell prints %q", printable(output.stdout))
 		f.Remedy = "ask the server's operator to remove the output from the shell's startup files, or to use internal-sftp"
 	case strings.Contains(err.Error(), "subsystem request failed"):
-		f.Cause, f.Remedy = remote.Unsupported, "ask the server's operator to enable SFTP"
+		f.Cause = remote.Unsupported
+		f.Remedy = "ask the server's operator to enable SFTP"
 		f.Reason += "the server has no SFTP subsystem"
 	case timedOut:
 		f.Reason += "the session does not respond"

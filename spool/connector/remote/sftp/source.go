@@ -127,15 +127,18 @@ func (d remoteDir) refusal(action string, err error) *remote.Failure {
 	f := &remote.Failure{MayConcernFile: true, Reason: fmt.Sprintf("%s cannot %s (%s)", d.address, action, statusText(err))}
 	switch {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, fs.ErrNotExist):
-		f.Cause, f.Reason = remote.Denied, fmt.Sprintf("%s denies user %s permission to %s", d.address, d.user, action)
+		f.Cause = remote.Denied
+		f.Reason = fmt.Sprintf("%s denies user %s permission to %s", d.address, d.user, action)
 		f.Remedy = "ask the server's operator to allow it"
 		if errors.Is(err, errUnsearchable) {
 			f.Remedy = "ask the server's operator to give the directory its search permission (chmod +x)"
 		}
 	case hasStatus(err, sftp.ErrSSHFxOpUnsupported):
-		f.Cause, f.Remedy = remote.Unsupported, "ask the server's operator to allow it"
+		f.Cause = remote.Unsupported
+		f.Remedy = "ask the server's operator to allow it"
 	default:
-		f.Cause, f.Remedy = remote.ServerError, "if this persists, ask the server's operator to check the log"
+		f.Cause = remote.ServerError
+		f.Remedy = "if this persists, ask the server's operator to check the log"
 	}
 	return f
 }

@@ -52,12 +52,14 @@ func (u *upload) run() (string, error) {
 	}
 	defer u.release()
 	if u.file.Progress.Step == stepRename {
-		u.part, u.names = u.file.Progress.Upload, u.candidates()
+		u.part = u.file.Progress.Upload
+		u.names = u.candidates()
 		if as, err := u.resume(); as != "" || err != nil {
 			return as, err
 		}
 	}
-	u.part, u.names = u.temp.expand(u.file.Name, u.file.Fingerprint[:idDigits]), u.candidates()
+	u.part = u.temp.expand(u.file.Name, u.file.Fingerprint[:idDigits])
+	u.names = u.candidates()
 	if u.cfg.InPlace {
 		return u.writeInPlace()
 	}

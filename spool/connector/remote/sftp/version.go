@@ -98,7 +98,8 @@ func (s *Source) verifyToRemove(d remoteDir, v remote.Version) (hasStat bool, er
 	if e.presence != present {
 		return false, d.verifyListed(v, e)
 	}
-	current, listed := attributesOf(e), listedAttributes(v)
+	current := attributesOf(e)
+	listed := listedAttributes(v)
 	read, wasRead := s.quirks.asRead(v)
 	hasNewTime := current.modTime != read.modTime && read.modTime == listed.modTime
 	isAsRead := wasRead && current == read && current.modTime > 0

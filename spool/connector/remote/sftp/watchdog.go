@@ -56,7 +56,8 @@ func (w *watchdog) watchLoop(closed <-chan struct{}) {
 		if w.silence() < half {
 			continue
 		}
-		pingedAt, pong := time.Now(), make(chan struct{})
+		pingedAt := time.Now()
+		pong := make(chan struct{})
 		go func() { // ends with the connection
 			defer close(pong)
 			w.ping()
@@ -96,7 +97,8 @@ func (w *watchdog) beginRequest() {
 func (w *watchdog) recordResponses(complete int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.pending, w.progressAt = w.pending-complete, time.Now()
+	w.pending -= complete
+	w.progressAt = time.Now()
 }
 
 // requestWriter shows the requests of a session to its watchdog. The library makes one call at a time.
@@ -145,7 +147,8 @@ func (c *packetCounter) add(p []byte) (begun, ended int) {
 		}
 		if c.filled < len(c.length) {
 			n := copy(c.length[c.filled:], p)
-			c.filled, p = c.filled+n, p[n:]
+			c.filled += n
+			p = p[n:]
 			c.rest = int64(binary.BigEndian.Uint32(c.length[:]))
 		}
 		n := min(c.rest, int64(len(p)))

@@ -32,7 +32,8 @@ func Bytes(n int64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)
 	}
-	value, unit := float64(n)/1024, 0
+	value := float64(n) / 1024
+	unit := 0
 	for value >= 999.95 && unit < len(units)-1 {
 		value /= 1024
 		unit++

@@ -66,7 +66,8 @@ func asUsage(err error) error {
 
 // JoinCollectors lists collectors, sorted by name.
 func JoinCollectors(known httpapi.Catalog, ids []string) string {
-	labels, separator := make([]string, len(ids)), " "
+	labels := make([]string, len(ids))
+	separator := " "
 	for i, id := range ids {
 		labels[i] = known.Label(id)
 		if labels[i] != id { // names contain spaces

@@ -29,9 +29,11 @@ func AllSitesTable(sites []httpapi.Site) *console.Table {
 	t := console.NewTable("SITE", "VERSION", console.Right+"CONTACT", console.Right+"SENT", console.Right+"RECEIVED",
 		console.Right+"BACKLOG", console.Right+"OLDEST", console.Right+"DEAD", console.Right+"TOKEN", "RIGHTS", "STATUS")
 	for _, s := range sites {
-		backlog, dead := strconv.Itoa(s.Backlog), strconv.Itoa(s.Dead)
+		backlog := strconv.Itoa(s.Backlog)
+		dead := strconv.Itoa(s.Dead)
 		if s.Version == "" {
-			backlog, dead = "-", "-"
+			backlog = "-"
+			dead = "-"
 		}
 		rights, _ := s.RightsState()
 		t.Add(s.Name, cmp.Or(s.Version, "-"), sinceContact(s), ageOf(s.LastSent), ageOf(s.LastReceived),

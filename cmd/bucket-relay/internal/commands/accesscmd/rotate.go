@@ -151,7 +151,8 @@ func (f *rotationFlags) change(ctx context.Context, c *cli.Call, plan func(rotat
 	out := keysChanged{KeyFile: node.Path, DryRun: f.dryRun, Added: []string{}, Removed: []string{}, Running: node.Running != nil, Lockout: p.Lockout}
 	show := func(w io.Writer, out keysChanged) { printKeysChanged(c, w, out) }
 	if p.Lockout != nil && !f.yes {
-		out.Refused, out.Next = true, node.Next()
+		out.Refused = true
+		out.Next = node.Next()
 		return cli.FailUnless(false, cli.Show(c, out, nil, show))
 	}
 	if err := node.CheckWritable(p); err != nil {

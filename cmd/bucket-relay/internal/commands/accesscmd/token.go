@@ -107,9 +107,11 @@ func explainToken(ctx context.Context, c *cli.Call, t httpapi.Token) {
 		t.ID, strings.Join(t.Scopes, " "), t.Expires.Local().Format("2006-01-02 15:04 MST"), c.Suggest("token", "revoke", t.ID))
 	collects := slices.ContainsFunc(t.Scopes, func(s string) bool { return strings.HasPrefix(s, keyring.ScopeCollect) })
 	if target := curlTarget(ctx, c, t.Scopes); target != "" {
-		ca, cacertFlag := "  "+c.CommandLine("key", "ca")+" > ca.pem\n", "--cacert ca.pem "
+		ca := "  " + c.CommandLine("key", "ca") + " > ca.pem\n"
+		cacertFlag := "--cacert ca.pem "
 		if showsOwnCertificate(ctx, c.Node, target) {
-			ca, cacertFlag = "", ""
+			ca = ""
+			cacertFlag = ""
 		}
 		fmt.Fprintf(c.Stderr, "to use it with curl, store it in the variable TOKEN and run:\n%s  curl %s-u \":$TOKEN\" %s\n", ca, cacertFlag, target)
 	}

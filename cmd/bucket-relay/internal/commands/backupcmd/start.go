@@ -84,7 +84,8 @@ func (f *restoreFlags) addressRemedy(configFile string) string {
 func start(ctx context.Context, a backup.Archive, plan setup.Plan, cfg config.Config, useService bool, out *restored) (err error) {
 	out.Started, err = launch.Start(ctx, plan, setup.Result{Config: cfg, Written: out.Written}, launch.Options{UseService: useService})
 	if out.Started != nil {
-		out.startCommand, out.Next = out.Next[0], out.Next[1:]
+		out.startCommand = out.Next[0]
+		out.Next = out.Next[1:]
 	}
 	if err != nil || !useService || len(a.Units) == 0 {
 		return err

@@ -83,7 +83,8 @@ type namedCollector struct {
 }
 
 func newCollectorsReport(table httpapi.Clusters, members httpapi.Members) collectorsReport {
-	report, names := collectorsReport{Clusters: table, Named: map[string]namedCluster{}, Sites: members.Sites}, lookup.NamesOfMembers(members)
+	report := collectorsReport{Clusters: table, Named: map[string]namedCluster{}, Sites: members.Sites}
+	names := lookup.NamesOfMembers(members)
 	for name, cluster := range table.Clusters {
 		collectors := make([]namedCollector, len(cluster.Collectors))
 		for i, m := range cluster.Collectors {
@@ -113,7 +114,8 @@ func printSendingSites(w io.Writer, sites []httpapi.Site) {
 }
 
 func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Members, wide bool) {
-	names, sites := table.NodeNames(), map[string]httpapi.Site{}
+	names := table.NodeNames()
+	sites := map[string]httpapi.Site{}
 	maps.Copy(names, lookup.NamesOfMembers(members))
 	for _, s := range members.Sites {
 		sites[s.NodeID] = s

@@ -56,7 +56,8 @@ func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	ctx = httpapi.WithResolvedIDs(ctx)
-	id, label := found.ID, found.Label()
+	id := found.ID
+	label := found.Label()
 	cluster, before, _ := table.FindCollector(id) // the removal reports an unknown collector
 	if err := c.Node.DeleteCollector(ctx, cluster, id); err != nil {
 		return lookup.WithCollectorHint(c, err)

@@ -100,7 +100,8 @@ func errorPrinter(w io.Writer, command string) func(error) {
 		if cause == last && time.Since(at) < repeatInterval {
 			return
 		}
-		last, at = cause, time.Now()
+		last = cause
+		at = time.Now()
 		fmt.Fprintf(w, "bucket-relay %s: %v\n", command, err)
 	}
 }

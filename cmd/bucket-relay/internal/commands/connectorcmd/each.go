@@ -116,7 +116,8 @@ func NewEach() *cobra.Command {
 	cli.CompleteFlag(cmd, "empty", cobra.FixedCompletions([]string{string(each.EmptyFail), string(each.EmptyDrop)}, cobra.ShellCompDirectiveNoFileComp))
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		cfg.Inbox, cfg.Command = c.Args[0], c.Args[1:]
+		cfg.Inbox = c.Args[0]
+		cfg.Command = c.Args[1:]
 		cfg.HasResults = c.Cmd.Flags().Changed("results")
 		if cfg.HasResults && c.Cmd.Flags().Changed("out") {
 			return cli.Usage(errors.New("--results cannot be combined with --out: a command writes either files or its standard output"))

@@ -45,8 +45,10 @@ func (d *destinationFlags) register(cmd *cobra.Command) {
 // open returns the destination, or nil without --to. It does not contact the server.
 func (d *destinationFlags) open() (destination, error) {
 	scheme, _, _ := strings.Cut(d.url, "://")
-	d.s3.cfg.ProbeName, d.sftp.cfg.ProbeName = d.probeName, d.probeName
-	d.s3.cfg.Overwrite, d.sftp.cfg.Overwrite = d.overwrite, d.overwrite
+	d.s3.cfg.ProbeName = d.probeName
+	d.sftp.cfg.ProbeName = d.probeName
+	d.s3.cfg.Overwrite = d.overwrite
+	d.sftp.cfg.Overwrite = d.overwrite
 	if err := d.checkScheme(scheme, "--to "); err != nil {
 		return nil, err
 	}

@@ -142,7 +142,8 @@ func (o *fetchFlags) run(ctx context.Context, c *cli.Call) error {
 		return cli.Usage(err)
 	}
 	defer func() { _ = source.Close() }() // all requests have ended
-	o.cfg.Source, o.cfg.CredentialFiles = source, o.server.sftp.cfg.CredentialFiles()
+	o.cfg.Source = source
+	o.cfg.CredentialFiles = o.server.sftp.cfg.CredentialFiles()
 	if err := errors.Join(rejectWildcards(c.Args[0]), o.cfg.Validate()); err != nil {
 		return cli.Usage(err)
 	}

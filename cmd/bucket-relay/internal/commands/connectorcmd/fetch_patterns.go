@@ -44,7 +44,8 @@ func rejectWildcards(url string) error {
 		return nil
 	}
 	at = strings.LastIndexByte(dir[:at], '/') + 1
-	pattern, flags := dir[at:], "--match"
+	pattern := dir[at:]
+	flags := "--match"
 	if strings.HasSuffix(pattern, "/") {
 		pattern += "*"
 	}

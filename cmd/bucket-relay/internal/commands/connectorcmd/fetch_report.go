@@ -86,7 +86,8 @@ func (t *fetchReporter) progress(v remote.Version, bytes int64) {
 	if t.shown != v.Name && time.Since(t.shownAt) < time.Second {
 		return
 	}
-	t.shown, t.shownAt = v.Name, time.Now()
+	t.shown = v.Name
+	t.shownAt = time.Now()
 	if bytes >= v.Size {
 		t.shownAt = time.Time{}
 		t.line.Erase()
@@ -105,7 +106,8 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 	}
 	fetched, removed := "fetched", "removed from the server"
 	if t.dryRun {
-		fetched, removed = "to fetch", "to remove from the server"
+		fetched = "to fetch"
+		removed = "to remove from the server"
 	}
 	parts := []string{fmt.Sprintf("%s %s (%s)", console.Count(s.Fetched, "file", "files"), fetched, console.Bytes(s.Bytes))}
 	for _, count := range []struct {

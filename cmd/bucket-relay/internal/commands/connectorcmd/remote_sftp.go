@@ -69,9 +69,11 @@ func proxyFailure(address string, err error) *remote.Failure {
 	case errors.Is(err, proxy.ErrDenied):
 		f.Remedy = "correct --proxy, or ask the proxy's operator to allow CONNECT to this host and port"
 	case errors.Is(err, proxy.ErrSetting):
-		f.Cause, f.Remedy = remote.Unsupported, "correct the variable and restart the command"
+		f.Cause = remote.Unsupported
+		f.Remedy = "correct the variable and restart the command"
 	default:
-		f.Cause, f.Remedy = remote.Unreachable, "if this persists, check --proxy, the address in the URL and the server"
+		f.Cause = remote.Unreachable
+		f.Remedy = "if this persists, check --proxy, the address in the URL and the server"
 	}
 	return f
 }

@@ -300,7 +300,8 @@ func (j job) identityOf(i instance.Installed) []string {
 func (j job) find(ctx context.Context, all []instance.Installed, identity []string) (found service.Instance, ok bool) {
 	for _, i := range all {
 		if slices.Equal(j.identityOf(i), identity) && (!ok || i.IsActive(ctx)) {
-			found, ok = i.Instance, true
+			found = i.Instance
+			ok = true
 		}
 	}
 	return found, ok

@@ -142,7 +142,8 @@ func openOut(p *instance.Plan, cfg *each.Config) (string, error) {
 
 // checkInbox compares the directory of each with the node's configuration, and returns notes for the operator.
 func checkInbox(node config.Config, dir string, isOrdered bool) (notes []string, _ error) {
-	resolved, isSame := config.Resolve(dir), map[string]bool{}
+	resolved := config.Resolve(dir)
+	isSame := map[string]bool{}
 	for _, d := range node.Directories() {
 		isSame[d.Path] = d.Resolved == resolved
 	}

@@ -27,7 +27,8 @@ func printRetiredNodes(w io.Writer, nodes []httpapi.HistoryNode) {
 	}
 	has, its := "has", "its"
 	if len(names) > 1 {
-		has, its = "have", "their"
+		has = "have"
+		its = "their"
 	}
 	fmt.Fprintf(w, "note: %s %s left the network; deliveries to %s inboxes are listed only from the records of their senders\n", list, has, its)
 }

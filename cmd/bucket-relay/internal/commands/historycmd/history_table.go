@@ -102,7 +102,8 @@ func annotatedName(d httpapi.Delivery) string {
 
 // describeOutcome describes the outcome of a retained file. A time has a date only if that differs from the delivery's.
 func describeOutcome(d httpapi.Delivery) string {
-	at, where := "", httpapi.ShortName(cmp.Or(d.CollectorName, d.Cluster))
+	at := ""
+	where := httpapi.ShortName(cmp.Or(d.CollectorName, d.Cluster))
 	if d.OutcomeTime != nil {
 		at = " " + strings.TrimPrefix(d.OutcomeTime.UTC().Format(time.DateTime), d.Time.UTC().Format(time.DateOnly)+" ")
 	}

@@ -283,7 +283,8 @@ func printFailedNodes(c *cli.Call, found httpapi.Trace) {
 // describeStep describes a step, as a phrase that follows the file's name.
 func describeStep(s httpapi.Step, wide bool) string {
 	_, collector, _ := httpapi.CutQueueName(s.Queue)
-	recipient, peer := "inbox "+view.WithID(s.CollectorName, collector, wide), ""
+	recipient := "inbox " + view.WithID(s.CollectorName, collector, wide)
+	peer := ""
 	if s.CollectorName == "" {
 		peer = onNode(s.Peer)
 	}
@@ -334,7 +335,8 @@ func describeStep(s httpapi.Step, wide bool) string {
 		}
 		return fmt.Sprintf("was moved from queue %s to %s%s", queue, view.WithID(s.ToName, s.To, wide), because(s.Reason))
 	case httpapi.StepSetAside:
-		verb, where := "became", "for "+recipient
+		verb := "became"
+		where := "for " + recipient
 		if s.Now && s.At != nil {
 			verb = "has been"
 		} else if s.Now {

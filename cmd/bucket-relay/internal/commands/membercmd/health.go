@@ -172,7 +172,8 @@ func toleranceText(h httpapi.Health) string {
 	case h.FailureTolerance <= 0:
 		return "can lose no more nodes"
 	}
-	text, dependent := "can lose "+console.Count(h.FailureTolerance, "more node", "more nodes"), 0
+	text := "can lose " + console.Count(h.FailureTolerance, "more node", "more nodes")
+	dependent := 0
 	for _, group := range h.DependentSites {
 		dependent += len(group.Sites)
 	}

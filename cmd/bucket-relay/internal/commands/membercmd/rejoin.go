@@ -68,7 +68,8 @@ func awaitRejoin(ctx context.Context, c *httpapi.Client) error {
 func printRejoined(w io.Writer, r httpapi.Rejoined) {
 	joins, drops := "joins", "now applies"
 	if r.DryRun {
-		joins, drops = "would join", "would apply"
+		joins = "would join"
+		drops = "would apply"
 	}
 	fmt.Fprintf(w, "%s %s the generation of %s.\n", console.Printable(r.Name), joins, console.Printable(r.Member))
 	list := func(heading string, lines []string) {

@@ -107,7 +107,8 @@ func NewBench(version string) *cobra.Command {
 }
 
 func (o *benchFlags) run(ctx context.Context, c *cli.Call) (err error) {
-	cfg, all := o.cfg, bench.Standard()
+	cfg := o.cfg
+	all := bench.Standard()
 	if o.quick {
 		all = bench.Quick()
 	}
@@ -129,7 +130,8 @@ func (o *benchFlags) run(ctx context.Context, c *cli.Call) (err error) {
 	}
 	image, size := "ext4", o.ext4
 	if o.xfs != "" {
-		image, size = "xfs", o.xfs
+		image = "xfs"
+		size = o.xfs
 	}
 	cfg.Image = image
 	cfg.ImageBytes, err = bench.ParseImageSize(size)

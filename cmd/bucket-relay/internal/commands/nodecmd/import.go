@@ -70,7 +70,8 @@ reject the configuration until you replace the placeholder.`,
 // writeImport writes the configuration and the static network, each if there is one.
 func writeImport(cmd *cobra.Command, r importer.Result, out string, force bool) error {
 	if len(r.Config) == 0 {
-		r.Config, r.Static = r.Static, nil
+		r.Config = r.Static
+		r.Static = nil
 	}
 	if out == "" {
 		if len(r.Static) > 0 {

@@ -53,7 +53,8 @@ message with status 200 and an error in the body.`,
 		if len(cfg.Notify) == 0 {
 			return fmt.Errorf("%s has no webhooks; see 'bucket-relay notify --help'", cfg.File)
 		}
-		results, ok := make([]webhookResult, len(cfg.Notify)), true
+		results := make([]webhookResult, len(cfg.Notify))
+		ok := true
 		for i, hook := range cfg.Notify {
 			results[i].Webhook = config.WebhookName(i)
 			results[i].Response, err = notify.Try(ctx, hook, cfg.Name, string(cfg.Network.Proxy))

@@ -83,7 +83,8 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 	if !yes {
 		isInvitation := func(t httpapi.DependentToken) bool { return t.Site != "" } // a restored member may not list its site yet
 		// An empty answer on a terminal is also ErrNoAnswer, so the default of the question equals that of a script.
-		proceeds, question := len(done.Lockout.Members)+len(done.Lockout.Sites) == 0 && !slices.ContainsFunc(done.Lockout.Tokens, isInvitation), "Continue? [y/N] "
+		proceeds := len(done.Lockout.Members)+len(done.Lockout.Sites) == 0 && !slices.ContainsFunc(done.Lockout.Tokens, isInvitation)
+		question := "Continue? [y/N] "
 		if proceeds {
 			question = "Continue? [Y/n] "
 		}
@@ -106,9 +107,11 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 func nameSpools(lines []string, structures httpapi.Structures, spools []httpapi.Spool) {
 	names := map[message.Subject]string{}
 	for _, s := range spools {
-		dir, name := message.OutboxDir(s.Path), s.Name
+		dir := message.OutboxDir(s.Path)
+		name := s.Name
 		if s.Kind == httpapi.KindInbox {
-			dir, name = message.InboxDir(s.Path), inboxName(s)
+			dir = message.InboxDir(s.Path)
+			name = inboxName(s)
 		}
 		names[dir] = name
 	}
@@ -116,7 +119,8 @@ func nameSpools(lines []string, structures httpapi.Structures, spools []httpapi.
 		d, isNamed := structures[line], false
 		d.Reason = d.Reason.MapSubjects(func(s message.Subject) message.Subject {
 			if name := names[s]; name != "" {
-				s.Name, isNamed = name, true
+				s.Name = name
+				isNamed = true
 			}
 			return s
 		})

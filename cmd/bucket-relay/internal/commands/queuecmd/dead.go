@@ -154,9 +154,11 @@ func printDead(w io.Writer, list deadList, node string, filtered, wide bool, oth
 	}
 	t := console.NewTable("ID", "NAME", console.Right+"SIZE", console.Right+"AGE", "OUTBOX/INBOX", "WHY")
 	for _, d := range list.Dead {
-		where, reason := view.WithID(d.CollectorName, d.Spool, wide), d.Reason
+		where := view.WithID(d.CollectorName, d.Spool, wide)
+		reason := d.Reason
 		if d.Collector != "" {
-			where, reason = d.Spool, view.WithID(d.CollectorName, d.Collector, wide)+": "+reason
+			where = d.Spool
+			reason = view.WithID(d.CollectorName, d.Collector, wide) + ": " + reason
 		}
 		t.Add(d.ID, d.Name, console.Bytes(d.Size), console.Age(time.Since(d.At)), where, reason)
 	}
@@ -269,7 +271,8 @@ type deadChange struct {
 func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.ValidArgsFunction = cli.CompleteFromNode(deadIDs)
-	filter, node := deadFlags(cmd), nodeFlag(cmd)
+	filter := deadFlags(cmd)
+	node := nodeFlag(cmd)
 	all := cmd.Flags().Bool("all", false, "select all dead letters that match the filter flags")
 	atWorkers := workersFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
@@ -310,7 +313,8 @@ func (d *deadChange) command(cmd *cobra.Command) *cobra.Command {
 
 // requireYes returns an error that says how many files would be removed and asks for --yes.
 func requireYes(ctx context.Context, c *cli.Call, lister deadLister, all bool, filter httpapi.DeadFilter) error {
-	files, bound := len(slices.Compact(slices.Sorted(slices.Values(c.Args)))), ""
+	files := len(slices.Compact(slices.Sorted(slices.Values(c.Args))))
+	bound := ""
 	if all {
 		counted, err := lister(c.Node, ctx, filter, "", 0)
 		if err != nil {
@@ -347,7 +351,8 @@ func (d *deadChange) run(ctx context.Context, c *httpapi.Client, filters []httpa
 		done.Notes = append(done.Notes, got.Notes...)
 		maps.Copy(done.Errors, got.Errors)
 		if f.IDs == nil { // a caller that gave the ids already knows them
-			done.Cut, done.More = got.Cut, got.More
+			done.Cut = got.Cut
+			done.More = got.More
 		}
 	}
 	return done, nil

@@ -58,7 +58,8 @@ files that it has delivered and retains until they are processed.`,
   sudo bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
 	}
 	outbox := outboxFlag(cmd, "list only the queues of this outbox")
-	wide, node := cli.WideFlag(cmd), nodeFlag(cmd)
+	wide := cli.WideFlag(cmd)
+	node := nodeFlag(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		list, err := lookup.Queues(ctx, c.Node, *node, *outbox)
 		return cli.Show(c, list, err, func(w io.Writer, list httpapi.QueueList) {

@@ -180,7 +180,8 @@ func (q *queueChange) run(ctx context.Context, c *cli.Call, queue httpapi.Queue,
 	// The user is not asked to confirm if the queue was empty. Without a confirmation, do not touch
 	// files that may have arrived since.
 	if q.confirmed || found.Files > 0 {
-		change.DryRun, change.Before = false, found.Time
+		change.DryRun = false
+		change.Before = found.Time
 		if found, err = q.act(c.Node.QueuesAt(q.node), ctx, change); err != nil {
 			return err
 		}

@@ -75,7 +75,8 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	ctx = httpapi.WithResolvedIDs(ctx)
-	r.Spool, r.DryRun = *o.outbox, true
+	r.Spool = *o.outbox
+	r.DryRun = true
 	found, err := c.Node.Resend(ctx, r, nil)
 	// Only the detail distinguishes the missing route of an older node from a missing outbox.
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {

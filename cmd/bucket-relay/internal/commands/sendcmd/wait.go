@@ -113,7 +113,8 @@ func (w *waitProgress) Ended(file string, p send.Processing) {
 	var text string
 	switch p.State {
 	case send.Processed:
-		text, out = fmt.Sprintf("processed at %s after %s", at, waited), w.Stdout
+		text = fmt.Sprintf("processed at %s after %s", at, waited)
+		out = w.Stdout
 	case send.Pending:
 		text = fmt.Sprintf("delivered to %s, but not reported as processed after %s", at, waited)
 	case send.Unknown:

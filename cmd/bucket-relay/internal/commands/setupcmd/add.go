@@ -75,7 +75,8 @@ func NewAdd() *cobra.Command {
   sudo bucket-relay add --notify https://chat.example.com/hooks/KEY
   sudo bucket-relay add --expect files,from=a,every=1h`,
 	}
-	f, flags := &addFlags{spoolFlags: addSpoolFlags(cmd).addCopyFlags(cmd), changeFlags: addChangeFlags(cmd)}, cmd.Flags()
+	f := &addFlags{spoolFlags: addSpoolFlags(cmd).addCopyFlags(cmd), changeFlags: addChangeFlags(cmd)}
+	flags := cmd.Flags()
 	flags.StringVar(&f.dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: as for init or join)")
 	flags.StringVar(&f.archive, "archive", "", "move delivered files from the outboxes of --send to this `directory` instead of deleting them")
 	flags.BoolVar(&f.noArchive, "no-archive", false, "delete delivered files again; the archive keeps its files")
@@ -265,8 +266,10 @@ func (f *addFlags) addition(hasSubdirectories bool) (a setup.Addition, err error
 	}
 	a.Modes = f.modes
 	a.Local = f.options
-	a.On, a.Off = f.on, f.off
-	a.Send, a.Collect = withDirectories(inv.Send, inv.SendDirs), withDirectories(inv.Collect, inv.CollectDirs)
+	a.On = f.on
+	a.Off = f.off
+	a.Send = withDirectories(inv.Send, inv.SendDirs)
+	a.Collect = withDirectories(inv.Collect, inv.CollectDirs)
 	a.Copy, err = f.newAndPresentCopies()
 	return a, err
 }

@@ -116,7 +116,8 @@ func (t testedWebhook) describeResponse() string {
 // testWebhooks sends a test message to each webhook that a change names.
 func testWebhooks(ctx context.Context, change *setup.Change, hooks []setup.Alarm) (tested []testedWebhook, _ error) {
 	for _, hook := range hooks {
-		cfg, index := change.Next, change.WebhookIndex(hook.Subject)
+		cfg := change.Next
+		index := change.WebhookIndex(hook.Subject)
 		response, err := notify.Try(ctx, cfg.Notify[index], cfg.Name, string(cfg.Network.Proxy))
 		one := testedWebhook{config.WebhookName(index), response}
 		if err != nil {
@@ -165,7 +166,8 @@ func noteUnknownClusters(ctx context.Context, w io.Writer, node *httpapi.Client,
 		hasInbox := slices.ContainsFunc(cfg.Collectors, func(col config.Collector) bool { return string(col.Cluster) == cluster })
 		if !hasInbox && node != nil {
 			if table, err := node.Clusters(ctx, 0, 0); err == nil {
-				hasInbox, place = len(table.Clusters[cluster].Collectors) > 0, "the network"
+				hasInbox = len(table.Clusters[cluster].Collectors) > 0
+				place = "the network"
 			}
 		}
 		if !hasInbox {

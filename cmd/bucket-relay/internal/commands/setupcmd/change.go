@@ -289,7 +289,8 @@ func printChanged(w io.Writer, c changed) {
 func (c changed) printDetails(w io.Writer) {
 	created, wrote := "created", "wrote"
 	if c.DryRun {
-		created, wrote = "create", "write"
+		created = "create"
+		wrote = "write"
 	}
 	for _, path := range c.Created {
 		printLine(w, created, path)

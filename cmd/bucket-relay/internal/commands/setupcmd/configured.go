@@ -64,7 +64,8 @@ func printConfigured(w io.Writer, c configured) {
 func (c configured) printDetails(w io.Writer) {
 	wrote, opened := "wrote", "opened"
 	if c.DryRun {
-		wrote, opened = "write", "open"
+		wrote = "write"
+		opened = "open"
 	}
 	printLine(w, "role", c.Role)
 	for _, path := range c.Written {

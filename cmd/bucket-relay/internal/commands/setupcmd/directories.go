@@ -34,7 +34,8 @@ type spoolFlags struct {
 }
 
 func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
-	f, flags := &spoolFlags{}, cmd.Flags()
+	f := &spoolFlags{}
+	flags := cmd.Flags()
 	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory][,option]...`; can be repeated")
 	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,option]...`; can be repeated")
 	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories")
@@ -84,7 +85,8 @@ func addSpools(clusters *[]string, dirs *[]setup.Spool, values []string, resolve
 			named = append(named, s)
 		}
 	}
-	*clusters, *dirs = setup.NamedClusters(slices.Concat(*clusters, clustersOf(values))), append(*dirs, named...)
+	*clusters = setup.NamedClusters(slices.Concat(*clusters, clustersOf(values)))
+	*dirs = append(*dirs, named...)
 	return nil
 }
 

@@ -124,7 +124,8 @@ func planInit(ctx context.Context, c *cli.Call, spools *spoolFlags, network *net
 	if err := spools.planCopies(m, &inv); err != nil {
 		return p, err
 	}
-	m.choices.Local, m.choices.Off = spools.options, spools.off
+	m.choices.Local = spools.options
+	m.choices.Off = spools.off
 	m.choices.Expect = network.expect
 	m.choices.IsKeyNew = network.keyFile == ""
 	m.choices.Modes, err = network.modes.byCluster(inv)

@@ -33,7 +33,8 @@ type networkFlags struct {
 }
 
 func addNetworkFlags(cmd *cobra.Command) *networkFlags {
-	f, flags := &networkFlags{}, cmd.Flags()
+	f := &networkFlags{}
+	flags := cmd.Flags()
 	flags.IntVar(&f.expect, "bootstrap-expect", 0, "number of members that form a new network; must be the same on all of them")
 	flags.StringSliceVar(&f.join, "join", nil, "comma-separated `members`, as host or host:port of gossip; may include this node")
 	flags.StringVar(&f.keyFile, "key-file", "", "copy the network key from this `file` instead of creating one")

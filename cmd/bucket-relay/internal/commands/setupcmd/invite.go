@@ -355,7 +355,8 @@ func inviteMember(c *cli.Call, inv setup.Invitation, members []httpapi.Member, c
 	if err != nil {
 		return err
 	}
-	inv.Keys, inv.Alarms = string(keys), setup.AlarmsOf(cfg)
+	inv.Keys = string(keys)
+	inv.Alarms = setup.AlarmsOf(cfg)
 	if len(inv.Servers) == 0 {
 		inv.Servers = httpapi.ChooseServers(members, inv.Name, setup.MaxServers)
 		warnAboutLoopback(c, members)

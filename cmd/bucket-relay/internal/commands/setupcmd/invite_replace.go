@@ -77,7 +77,8 @@ func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, m
 	if result.Token == nil {
 		return fmt.Errorf("the member at %s returned no token; repeat the command", c.Node.Addr())
 	}
-	inv.Name, inv.Token = name, result.Token.Text
+	inv.Name = name
+	inv.Token = result.Token.Text
 	inv.Subdirectories = result.Request.Subdirectories
 	inv.Options = result.Request.Options
 	inv.Send = setup.NamedClusters(setup.ClustersIn(scopes, keyring.ScopeSend))

@@ -88,7 +88,8 @@ its hub, --renew moves the site to the new network at its next start.`,
 		if err := spools.planCopies(machine, &inv); err != nil {
 			return err
 		}
-		machine.choices.Local, machine.choices.Off = spools.options, spools.off
+		machine.choices.Local = spools.options
+		machine.choices.Off = spools.off
 		plan, err := machine.plan(ctx, inv, !inv.IsMember() && !*noTunnel)
 		if err != nil {
 			return err
@@ -178,7 +179,8 @@ func chooseDirectories(inv *setup.Invitation, spools *spoolFlags, renew bool) er
 
 // checkJoinFlags rejects flags that would have no effect.
 func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error {
-	unused, reason := []string{"raft", "gossip"}, "applies only to a member, but the invitation is for a site"
+	unused := []string{"raft", "gossip"}
+	reason := "applies only to a member, but the invitation is for a site"
 	switch {
 	case inv.IsMember():
 		unused = []string{"proxy", "no-tunnel", "renew", "unmanaged"}

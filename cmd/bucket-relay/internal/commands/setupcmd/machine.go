@@ -67,7 +67,8 @@ type machine struct {
 }
 
 func machineFlags(cmd *cobra.Command) *machine {
-	m, flags := &machine{}, cmd.Flags()
+	m := &machine{}
+	flags := cmd.Flags()
 	m.config = cli.ConfigPathFlag(cmd, "configuration file to write; the token or network key is stored beside it", true)
 	flags.StringVar(&m.choices.Dir, "dir", "", "parent of the outboxes and inboxes for which no directory is given (default: "+setup.ServiceDir+", or ~/relay without "+message.BySystem("root", "elevation")+")")
 	flags.StringVar(&m.choices.Archive, "archive", "", "move delivered files from the outboxes to this `directory` instead of deleting them")
@@ -282,7 +283,8 @@ func (m *machine) report(c *cli.Call, p setup.Plan, result setup.Result, warning
 		out.Role = "member"
 	}
 	if p.Existing == setup.Renew { // the configuration may name other directories
-		out.Outboxes, out.Inboxes = []setup.Spool{}, []setup.Spool{}
+		out.Outboxes = []setup.Spool{}
+		out.Inboxes = []setup.Spool{}
 	}
 	if slices.Contains(result.Written, p.DropIn) {
 		out.Opened = p.SandboxPaths()
@@ -307,7 +309,8 @@ func (m *machine) report(c *cli.Call, p setup.Plan, result setup.Result, warning
 
 // explainOtherUser returns the error for a node that has run as another user.
 func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
-	command, first := "sudo chown -R "+config.ShellWord(p.Owner.Name+":"), "Stop the node, run"
+	command := "sudo chown -R " + config.ShellWord(p.Owner.Name+":")
+	first := "Stop the node, run"
 	for _, path := range paths {
 		command += " " + config.ShellWord(path)
 	}

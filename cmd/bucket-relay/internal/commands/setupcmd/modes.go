@@ -36,7 +36,8 @@ func (f modeFlag) byCluster(inv setup.Invitation) (map[string]string, error) {
 	for _, value := range f {
 		clusters, mode := inv.Collect, value
 		if cluster, text, isNamed := strings.Cut(value, "="); isNamed {
-			clusters, mode = []string{cluster}, text
+			clusters = []string{cluster}
+			mode = text
 		}
 		if mode != "all" && mode != "one" {
 			return nil, fmt.Errorf("--mode %q: want all or one; for the mode key, use %s once the network has formed", value, cli.Suggest("clusters", "set"))

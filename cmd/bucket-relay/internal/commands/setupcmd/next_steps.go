@@ -59,7 +59,8 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 	kill := message.BySystem("kill ", "taskkill /f /pid ")
 	address := ""
 	if p.Owner != nil || userdb.StartedBySudo() {
-		sudo, kill = "sudo ", "sudo kill "
+		sudo = "sudo "
+		kill = "sudo kill "
 	}
 	if p.DataDir != "" && !config.IsWindowsService(p.ConfigFile) {
 		sudo += message.BySystem("BUCKET_RELAY_DATA_DIR="+config.ShellWord(p.DataDir)+" ", `set "BUCKET_RELAY_DATA_DIR=`+p.DataDir+`" && `)
@@ -115,13 +116,15 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	var hasSubdirectories bool
 	switch sources := slices.Concat(p.Outboxes(), p.CopyDirs); {
 	case len(p.Collect) > 0:
-		purpose, flags = "Invite a machine that sends files here", "--send "+config.ShellWord(p.Collect[0])
+		purpose = "Invite a machine that sends files here"
+		flags = "--send " + config.ShellWord(p.Collect[0])
 		hasSubdirectories = p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories)
 		if p.Local.Collect.HasTree(p.Inboxes()[0]) {
 			purpose += "; it then joins with --copy " + p.Collect[0] + "=DIRECTORY,tree"
 		}
 	case len(sources) > 0:
-		purpose, flags = "Invite a machine that receives these files", "--collect "+config.ShellWord(sources[0].Cluster)
+		purpose = "Invite a machine that receives these files"
+		flags = "--collect " + config.ShellWord(sources[0].Cluster)
 		hasSubdirectories = uploaderAt(cfg, sources[0].Path).Subdirectories
 	}
 	if hasSubdirectories {

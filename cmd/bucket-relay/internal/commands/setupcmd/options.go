@@ -35,7 +35,8 @@ exclude_from=FILE reads a file for rsync's --exclude-from.
 // listOptions lists the options of a flag on indented lines.
 func listOptions(flag string, schema config.Schema) string {
 	const width = 80
-	text, line := "", "  "+flag+":"
+	text := ""
+	line := "  " + flag + ":"
 	for _, name := range schema.Names() {
 		if len(line)+len(name)+2 > width {
 			text += line + "\n"

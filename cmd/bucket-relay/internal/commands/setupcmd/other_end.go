@@ -155,7 +155,8 @@ func (e otherEnd) steps(o setup.Opened, own, other string, peers []string) []nex
 
 // basicSteps is steps without the option tree.
 func (e otherEnd) basicSteps(o setup.Opened, own, other string, peers []string) []nextStep {
-	add, kind := []string{"add", other, o.Cluster}, map[string]string{"--send": "an outbox", "--collect": "an inbox"}[other]
+	add := []string{"add", other, o.Cluster}
+	kind := map[string]string{"--send": "an outbox", "--collect": "an inbox"}[other]
 	if o.Subdirectories {
 		add = append(add, "--subdirectories")
 	}

@@ -19,9 +19,11 @@ older ones. Give it to an inbox only if you trust its senders.`
 // noteOtherSenders explains a clash with the files of other machines. Without the option tree, nothing is
 // overwritten, so the note appears only in verbose output.
 func noteOtherSenders(c *cli.Call, s setup.Spool, isTree bool) {
-	w, clash := c.Details(), "get mixed up"
+	w := c.Details()
+	clash := "get mixed up"
 	if isTree {
-		w, clash = c.Stderr, "overwrite each other"
+		w = c.Stderr
+		clash = "overwrite each other"
 	}
 	fmt.Fprintf(w, "note: if several machines copy to the cluster %s, its inbox needs the option by-sender, or files with the same path %s\n", s.Cluster, clash)
 }

@@ -81,7 +81,8 @@ type siteNote struct {
 func (ns *siteNotes) add(text, site string) {
 	i := slices.IndexFunc(*ns, func(n siteNote) bool { return n.text == text })
 	if i < 0 {
-		i, *ns = len(*ns), append(*ns, siteNote{text: text})
+		i = len(*ns)
+		*ns = append(*ns, siteNote{text: text})
 	}
 	(*ns)[i].sites = append((*ns)[i].sites, site)
 }

@@ -53,7 +53,8 @@ The exit code is 1 if a matching site had to be skipped.`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
 	}
-	rights, asking := addRightsFlags(cmd), addSiteChangeFlags(cmd)
+	rights := addRightsFlags(cmd)
+	asking := addSiteChangeFlags(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		change, err := rights.change(cmd)
 		if err != nil {
@@ -63,7 +64,8 @@ The exit code is 1 if a matching site had to be skipped.`,
 		if err != nil {
 			return err
 		}
-		change.Sites, change.DryRun = c.Args, true
+		change.Sites = c.Args
+		change.DryRun = true
 		result, err := setSites(ctx, c.Node, change)
 		if err != nil {
 			return err
@@ -94,7 +96,8 @@ type rightsFlags struct {
 }
 
 func addRightsFlags(cmd *cobra.Command) *rightsFlags {
-	f, flags := &rightsFlags{}, cmd.Flags()
+	f := &rightsFlags{}
+	flags := cmd.Flags()
 	flags.StringArrayVar(&f.send, "send", nil, "let the sites send to a cluster, as `cluster[,option]...`; can be repeated")
 	flags.StringArrayVar(&f.collect, "collect", nil, "let the sites collect for a cluster, as `cluster[,option]...`; can be repeated")
 	flags.StringArrayVar(&f.noSend, "no-send", nil, "withdraw the right to send to this `cluster`; can be repeated")
@@ -173,7 +176,8 @@ func setSites(ctx context.Context, c *httpapi.Client, change httpapi.SiteChange)
 // applySiteChange asks for confirmation, and makes the change for the sites that it changed in the dry run. The
 // result also has the other sites of the dry run.
 func applySiteChange(ctx context.Context, c *cli.Call, asking *siteChange, change httpapi.SiteChange, plan httpapi.SitesChanged) (httpapi.SitesChanged, error) {
-	change.Sites, change.DryRun = nil, false
+	change.Sites = nil
+	change.DryRun = false
 	var others []httpapi.SiteChanged
 	for _, s := range plan.Sites {
 		if s.Changed {
@@ -272,7 +276,8 @@ func printSitesChanged(c *cli.Call, w io.Writer, change httpapi.SiteChange, r ht
 	for _, s := range sites {
 		byName[s.Name] = s
 	}
-	t, changed := console.NewTable("SITE", "CHANGE"), 0
+	t := console.NewTable("SITE", "CHANGE")
+	changed := 0
 	var notes siteNotes
 	for _, s := range r.Sites {
 		if s.Skipped != "" {

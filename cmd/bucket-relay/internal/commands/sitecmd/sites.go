@@ -72,7 +72,8 @@ them or gives each its own token. They still send and receive files.`,
 		list, err := fetchSites(ctx, c.Node)
 		empty := "there are no sites"
 		if *problems {
-			list.Sites, empty = slices.DeleteFunc(list.Sites, assess.IsUntroubled), "no site has a problem"
+			list.Sites = slices.DeleteFunc(list.Sites, assess.IsUntroubled)
+			empty = "no site has a problem"
 		}
 		return cli.Show(c, list, err, func(w io.Writer, list httpapi.SiteList) {
 			table := view.AllSitesTable(list.Sites)

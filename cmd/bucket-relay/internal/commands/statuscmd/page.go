@@ -87,7 +87,8 @@ authority, or give the node a certificate of your own with the setting https.`,
 			if err := c.ProtectOutput(); err != nil {
 				return err
 			}
-			to.Path, to.Fragment = httpapi.PathLogin, link.Code
+			to.Path = httpapi.PathLogin
+			to.Fragment = link.Code
 			result.Expires = time.Now().Add(valid).UTC().Truncate(time.Second)
 		}
 		result.URL = to.String()

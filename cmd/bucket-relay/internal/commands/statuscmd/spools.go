@@ -309,7 +309,8 @@ func copyProgress(c httpapi.Copy, a *httpapi.Account) string {
 func addFetcher(t *console.Table, f httpapi.Fetcher, outbox httpapi.Spool) {
 	c := f.Condition()
 	if c.Reason == outbox.Reason {
-		c.Reason, c.Remedy = "", ""
+		c.Reason = ""
+		c.Remedy = ""
 	}
 	state := view.ConditionText(c)
 	if c.Reason == "" {

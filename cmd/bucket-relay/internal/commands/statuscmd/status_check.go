@@ -82,7 +82,8 @@ func (l ageLimits) lateWork(all []httpapi.InboxWork) (oldest httpapi.InboxWork, 
 		exceedsWaiting := w.Urgent && w.OldestS > l.waiting.Seconds()
 		exceedsUnfinished := l.unfinished > 0 && w.OldestS > l.unfinished.Seconds()
 		if (exceedsWaiting || exceedsUnfinished) && w.OldestS > oldest.OldestS {
-			oldest, found = w, true
+			oldest = w
+			found = true
 		}
 	}
 	return oldest, found
@@ -136,7 +137,8 @@ func checkNode(ctx context.Context, node *httpapi.Client, limits ageLimits) (che
 	}
 	list, err := node.Problems(ctx)
 	if errors.Is(err, httpapi.ErrNotFound) {
-		list, err = releasedProblems(status, spools.Spools), nil
+		list = releasedProblems(status, spools.Spools)
+		err = nil
 	}
 	if err != nil {
 		return checkUnknown, checked{}, err

@@ -328,7 +328,8 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 	var remedies view.Remedies
 	for _, d := range result.Directories {
 		a := d.Account
-		a.BytesPerS, a.LeftS = 0, 0
+		a.BytesPerS = 0
+		a.LeftS = 0
 		if d.Verification != nil && len(d.Verification.Inboxes) > 0 {
 			printVerified(out, d, w.asked.Repair)
 		} else {

@@ -39,7 +39,8 @@ func (w *waiting) showComparison(state httpapi.Waited) {
 func printVerified(w io.Writer, d httpapi.WaitedDirectory, repairs bool) {
 	inboxes := d.Verification.Inboxes
 	for _, in := range inboxes {
-		dir, place := console.Printable(d.Path), console.Printable(placeOf(in, inboxes))
+		dir := console.Printable(d.Path)
+		place := console.Printable(placeOf(in, inboxes))
 		if in.Error != "" {
 			fmt.Fprintf(w, "%s: not verified %s: %s\n", dir, place, console.Printable(in.Error))
 		} else {
@@ -165,7 +166,8 @@ func placeOf(in httpapi.VerifiedInbox, all []httpapi.VerifiedInbox) string {
 func countCompared(n int, a httpapi.Account) string {
 	singular, plural := "file is", "files are"
 	if a.Directories > 0 {
-		singular, plural = "entry is", "entries are"
+		singular = "entry is"
+		plural = "entries are"
 	}
 	if n == 1 {
 		return "1 " + singular

@@ -35,7 +35,8 @@ func linkEntries(dir, home string) error {
 		if e.Name() == trialDir || e.Name() == service.OptionsFile || e.Name() == service.EnvironmentFile {
 			continue
 		}
-		target, link := filepath.Join(dir, e.Name()), filepath.Join(home, e.Name())
+		target := filepath.Join(dir, e.Name())
+		link := filepath.Join(home, e.Name())
 		failure := root.Symlink(target, e.Name())
 		if errors.Is(failure, fs.ErrExist) {
 			failure = fmt.Errorf("the command uses %s and not %s; remove one of them, and restart the service", link, target)

@@ -57,7 +57,8 @@ func (p *Plan) Open(path string) (string, error) {
 	isWritable := (info.IsDir() || p.mayWrite(target)) && !strings.HasPrefix(target, service.ConfigDir+"/")
 	named := path
 	if isWritable && info.Mode().IsRegular() { // after a rotation, the command would write to the removed file
-		named, target = directoryOf(path), directoryOf(target)
+		named = directoryOf(path)
+		target = directoryOf(target)
 	}
 	for _, name := range []string{named, target} {
 		isHidden := service.IsHiddenFromInstances(name)

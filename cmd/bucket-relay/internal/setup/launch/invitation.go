@@ -33,7 +33,8 @@ func ReadInvitation(ctx context.Context, c *cli.Call, args []string) (setup.Invi
 			return setup.Invitation{}, err
 		}
 		defer func() { _ = f.Close() }() // only read
-		source, in = args[0], f
+		source = args[0]
+		in = f
 	} else if c.IsInteractive() {
 		fmt.Fprintln(c.Stderr, "Paste the invitation, and then press Enter"+message.BySystem(" and Ctrl-D.", ", Ctrl-Z and Enter."))
 	}

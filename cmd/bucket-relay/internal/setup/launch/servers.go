@@ -24,7 +24,8 @@ func FindServers(ctx context.Context, access httpapi.Access, p setup.Plan, patie
 	if p.Existing == setup.Renew { // the node keeps its servers
 		p.Fallbacks = nil
 	}
-	servers, errs := make([]string, len(p.Servers)), make([]error, len(p.Servers))
+	servers := make([]string, len(p.Servers))
+	errs := make([]error, len(p.Servers))
 	var wg sync.WaitGroup
 	for i, server := range p.Servers {
 		wg.Go(func() {

@@ -65,7 +65,8 @@ func Start(ctx context.Context, p setup.Plan, r setup.Result, o Options) (*Start
 	var stopped func() error
 	var err error
 	if o.UseService {
-		s.Log, s.Program = service.Paths().LogFile, service.Paths().Program
+		s.Log = service.Paths().LogFile
+		s.Program = service.Paths().Program
 		err = service.Local().Enable(ctx, len(r.Written) > 0) // it may be running with the previous configuration
 		stopped = func() error { return service.Local().CheckRunning(ctx) }
 	} else {
@@ -102,7 +103,8 @@ func (s *Started) await(ctx context.Context, o Options, query func() (progress, 
 				s.WaitsFor = status.Reason
 			}
 			if status.Ready || hasWaited || isEarly {
-				s.Ready, s.Condition = status.Ready, status.Condition()
+				s.Ready = status.Ready
+				s.Condition = status.Condition()
 				return s, nil
 			}
 		}
