@@ -22,7 +22,9 @@ func (o InboxOptions) Equal(p InboxOptions) bool { return maps.EqualFunc(o, p, s
 // and are not empty. It is nil if no option is left.
 func (o InboxOptions) Edited(add, remove InboxOptions) (out InboxOptions) {
 	for _, cluster := range append(o.Clusters(), add.Clusters()...) {
-		names := slices.DeleteFunc(slices.Concat(o[cluster], add[cluster]), func(name string) bool { return slices.Contains(remove[cluster], name) })
+		names := slices.DeleteFunc(slices.Concat(o[cluster], add[cluster]), func(name string) bool {
+			return slices.Contains(remove[cluster], name)
+		})
 		if len(names) == 0 {
 			continue
 		}

@@ -97,7 +97,15 @@ func (s *state) publish() {
 
 // view returns a View whose table is as of the last call to publish.
 func (s *state) view() View {
-	return View{Applied: s.applied, NetworkID: s.networkID, Table: s.published, Nodes: s.nodes, Tokens: s.tokens, ByToken: s.byToken, MinLevel: s.minLevel}
+	return View{
+		Applied:   s.applied,
+		NetworkID: s.networkID,
+		Table:     s.published,
+		Nodes:     s.nodes,
+		Tokens:    s.tokens,
+		ByToken:   s.byToken,
+		MinLevel:  s.minLevel,
+	}
 }
 
 // touch records that the command at the given index changed a cluster.

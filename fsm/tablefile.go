@@ -40,7 +40,12 @@ type clusterOnDisk struct {
 // The output is deterministic. It returns ErrBadTable for a table that DecodeTable would reject
 // because a cluster or collector is invalid or misplaced.
 func EncodeTable(t Table) ([]byte, error) {
-	content := tableContent{Index: t.Index, Clusters: make(map[ClusterName]clusterOnDisk, len(t.Clusters)), Revoked: t.Revoked, Grants: t.Grants}
+	content := tableContent{
+		Index:    t.Index,
+		Clusters: make(map[ClusterName]clusterOnDisk, len(t.Clusters)),
+		Revoked:  t.Revoked,
+		Grants:   t.Grants,
+	}
 	for name, c := range t.Clusters {
 		content.Clusters[name] = clusterOnDisk{clusterRecordOf(c), append([]Collector{}, c.Collectors...)} // encodes as [], never null
 	}
@@ -88,7 +93,12 @@ func decodeTable(b []byte) (Table, error) {
 
 // table validates the content and converts it to a Table. The result does not depend on map order.
 func (content tableContent) table() (Table, error) {
-	t := Table{Index: content.Index, Clusters: make(map[ClusterName]Cluster, len(content.Clusters)), Revoked: content.Revoked, Grants: content.Grants}
+	t := Table{
+		Index:    content.Index,
+		Clusters: make(map[ClusterName]Cluster, len(content.Clusters)),
+		Revoked:  content.Revoked,
+		Grants:   content.Grants,
+	}
 	if err := cmp.Or(CheckRevoked(t.Revoked), CheckGrants(t.Grants)); err != nil {
 		return Table{}, err
 	}

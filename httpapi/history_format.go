@@ -93,12 +93,15 @@ func NewHistoryExcel(w io.Writer) *HistoryCSV {
 // Add implements HistoryWriter.
 func (h *HistoryCSV) Add(d Delivery) error {
 	row := []string{
-		d.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), textCell(d.Name), strconv.FormatInt(d.Size, 10), textCell(d.SHA256), textCell(d.Sender),
-		textCell(d.Cluster), textCell(d.Collector), textCell(d.PublishedAs), textCell(d.ID), textCell(d.RecordedBy), strconv.FormatBool(d.PossibleDuplicate),
+		d.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), textCell(d.Name),
+		strconv.FormatInt(d.Size, 10), textCell(d.SHA256), textCell(d.Sender),
+		textCell(d.Cluster), textCell(d.Collector), textCell(d.PublishedAs),
+		textCell(d.ID), textCell(d.RecordedBy), strconv.FormatBool(d.PossibleDuplicate),
 	}
 	if h.excel {
 		row[0] = d.Time.UTC().Format(time.DateTime) // with a fraction, Excel would show only minutes and seconds
-		row = append(row, strconv.FormatBool(d.SenderVerified), textCell(d.Token), textCell(strings.Join(d.ClaimedHops, " ")), textCell(d.Receiver))
+		row = append(row, strconv.FormatBool(d.SenderVerified), textCell(d.Token),
+			textCell(strings.Join(d.ClaimedHops, " ")), textCell(d.Receiver))
 		if d.Superseded {
 			d.Outcome = "superseded"
 		}

@@ -122,7 +122,14 @@ var problemKinds = []problemKind{
 
 	{err: spool.ErrBehind, status: 424, code: "behind", title: "An earlier file of the ordered batch was not published"},
 	{err: ErrWrongCluster, status: 409, code: "wrong-cluster", retry: 2 * time.Second, detail: true, title: "The collector belongs to another cluster"},
-	{err: ErrWrongCollector, status: 409, code: "wrong-collector", retry: 2 * time.Second, detail: true, title: "The request is for another collector"},
+	{
+		err:    ErrWrongCollector,
+		status: 409,
+		code:   "wrong-collector",
+		retry:  2 * time.Second,
+		detail: true,
+		title:  "The request is for another collector",
+	},
 	{err: ErrAfterUnknown, status: 409, code: "after-unknown", title: "The inbox has no record of the previous file"},
 	{err: ErrPatchRejected, status: 412, code: "patch-rejected", title: "The patch cannot be applied; send the whole file"},
 	{err: ErrTooManyHops, status: 508, code: "too-many-hops", detail: true, title: "The file has passed through too many nodes"},

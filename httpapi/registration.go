@@ -112,8 +112,9 @@ func isDNSName(s string) bool {
 // ClusterChange is the body of PUT /v1/clusters/{name}. An omitted field keeps its value. The result
 // of a GET for the cluster is accepted too.
 type ClusterChange struct {
-	Mode          fsm.Mode           `json:"mode,omitempty"`
-	Key           string             `json:"key,omitempty"`                          // in mode key, the regular expression that extracts the routing key
+	Mode fsm.Mode `json:"mode,omitempty"`
+	// in mode key, the regular expression that extracts the routing key
+	Key           string             `json:"key,omitempty"`
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
 	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
 	Backlog       *ClusterBacklog    `json:"backlog,omitempty"`                      // ignored

@@ -91,7 +91,15 @@ func (c *Client) Resend(ctx context.Context, r Resend, progress func(Resent)) (s
 }
 
 // postAndFollow reads a response with one state on each line, and returns the last state. wait is as in clientRequest.
-func postAndFollow[Request, State any](ctx context.Context, c *Client, path string, r Request, wait time.Duration, isDone func(State) bool, progress func(State)) (state State, err error) {
+func postAndFollow[Request, State any](
+	ctx context.Context,
+	c *Client,
+	path string,
+	r Request,
+	wait time.Duration,
+	isDone func(State) bool,
+	progress func(State),
+) (state State, err error) {
 	body, err := json.Marshal(r)
 	if err != nil {
 		return state, fmt.Errorf("encode request: %w", err)

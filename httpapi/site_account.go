@@ -39,7 +39,14 @@ func (a SiteAccount) Fill(s *Spool) {
 		return
 	}
 	// An older command line calls the files done that are neither in the backlog nor unsent.
-	s.Copy = &Copy{Path: a.Path, Files: counts.Files(), Backlog: counts.ToGo, BacklogBytes: counts.ToGoBytes, Unsent: counts.Failed, Scanning: counts.Counting}
+	s.Copy = &Copy{
+		Path:         a.Path,
+		Files:        counts.Files(),
+		Backlog:      counts.ToGo,
+		BacklogBytes: counts.ToGoBytes,
+		Unsent:       counts.Failed,
+		Scanning:     counts.Counting,
+	}
 }
 
 func (a SiteAccount) bounded() SiteAccount {

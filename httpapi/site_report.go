@@ -178,7 +178,14 @@ func BoundedDetail(d *message.Detail) *message.Detail {
 	if d == nil {
 		return nil
 	}
-	out := message.Detail{Node: boundedText(d.Node, maxSiteName), Cause: boundedText(d.Cause, maxSiteName), Site: true, Local: d.Local, Reason: d.Reason, Remedy: d.Remedy}
+	out := message.Detail{
+		Node:   boundedText(d.Node, maxSiteName),
+		Cause:  boundedText(d.Cause, maxSiteName),
+		Site:   true,
+		Local:  d.Local,
+		Reason: d.Reason,
+		Remedy: d.Remedy,
+	}
 	out.Windows = d.Windows
 	if !isAcceptableDetail(out) {
 		out.Reason = nil

@@ -57,7 +57,12 @@ func (r *SiteReach) bounded() *SiteReach {
 		}
 		return out
 	}
-	return &SiteReach{OptedOut: r.OptedOut, Members: bound(r.Members, maxSiteName), Working: bound(r.Working, maxURLBytes), Failing: bound(r.Failing, maxURLBytes)}
+	return &SiteReach{
+		OptedOut: r.OptedOut,
+		Members:  bound(r.Members, maxSiteName),
+		Working:  bound(r.Working, maxURLBytes),
+		Failing:  bound(r.Failing, maxURLBytes),
+	}
 }
 
 // The values of [SiteRedundancy.Cause].

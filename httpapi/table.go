@@ -122,7 +122,12 @@ func (c Clusters) Absent() map[fsm.CollectorID]time.Time {
 }
 
 func newCluster(c fsm.Cluster, alive func(fsm.Collector) bool) Cluster {
-	out := Cluster{Mode: c.Mode, Partial: c.Partial, InvitesWorkers: c.InvitesWorkers, Collectors: make([]ClusterCollector, 0, len(c.Collectors))}
+	out := Cluster{
+		Mode:           c.Mode,
+		Partial:        c.Partial,
+		InvitesWorkers: c.InvitesWorkers,
+		Collectors:     make([]ClusterCollector, 0, len(c.Collectors)),
+	}
 	if out.Mode == "" {
 		out.Mode = fsm.ModeAll
 	}

@@ -205,7 +205,8 @@ func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
 // WorstSiteFirst orders sites for a list that is cut short: by descending severity of their status, then
 // by descending backlog, and then by name.
 func WorstSiteFirst(a, b Site) int {
-	return cmp.Or(spool.WorstFirst(spool.Status(a.Status), spool.Status(b.Status)), cmp.Compare(b.Backlog, a.Backlog), CompareNames(a.Name, b.Name))
+	return cmp.Or(spool.WorstFirst(spool.Status(a.Status), spool.Status(b.Status)),
+		cmp.Compare(b.Backlog, a.Backlog), CompareNames(a.Name, b.Name))
 }
 
 // NeedsReadScope is the error or gap that a client node reports for each of its servers if its token does not let

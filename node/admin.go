@@ -65,7 +65,12 @@ func (n *Node) openAdmin(ctx context.Context) error {
 // [admin.Config.Names], because authorize checks the queue that a request states. The member has resolved the name.
 func (n *Node) remoteAdmin(authorize httpapi.Authorize) http.Handler {
 	table := tables.New(tables.Config{Network: n.network, Static: true})
-	return admin.New(admin.Config{Authorize: authorize, At: n.overview.At, ViewOf: n.overview.ViewOf, Logger: n.log.With("component", "admin")},
+	return admin.New(admin.Config{
+		Authorize: authorize,
+		At:        n.overview.At,
+		ViewOf:    n.overview.ViewOf,
+		Logger:    n.log.With("component", "admin"),
+	},
 		append(n.localHandlers(), table.Handlers(), admin.Handlers{
 			"GET /metrics":    rejectInTunnel,
 			"GET /v1/tunnels": rejectInTunnel,
@@ -116,7 +121,13 @@ func (n *Node) networkHandlers() []admin.Handlers {
 		Runs:          n.network.Runs(),
 		Backlog:       backlog,
 	})
-	scraped := &metrics.Collector{Status: n.reporter.Status, Problems: n.reporter.Problems, Spools: n.reporter.Spools, Queues: n.reporter.Queues, Network: n.network.NetworkNumbers}
+	scraped := &metrics.Collector{
+		Status:   n.reporter.Status,
+		Problems: n.reporter.Problems,
+		Spools:   n.reporter.Spools,
+		Queues:   n.reporter.Queues,
+		Network:  n.network.NetworkNumbers,
+	}
 	scraped.AllowsSilence = n.reporter.AllowsSilence
 	var sites, backups admin.Handlers
 	if !static {
@@ -151,5 +162,9 @@ func publicAddress(advertise, listening string) string {
 
 // failedFiles returns the retained files that have failed at their consumers. The uploaders record their history.
 func (n *Node) failedFiles() *deadletter.Letters {
-	return deadletter.New(deadletter.Config{Sources: []deadletter.Source{n.outboxes.FailedFiles()}, AtWorkers: true, CollectorNames: n.collectorNames})
+	return deadletter.New(deadletter.Config{
+		Sources:        []deadletter.Source{n.outboxes.FailedFiles()},
+		AtWorkers:      true,
+		CollectorNames: n.collectorNames,
+	})
 }

@@ -76,7 +76,13 @@ func (n *Node) recordContact(c httpapi.SiteContact) (wantsReport bool) {
 func (n *Node) checkSite(r *http.Request, networkID string, isLongPoll bool) error {
 	token, grant := n.access.RecordsFor(r)
 	if m, err := n.network.Member(); err == nil && token.ID != "" {
-		return m.Orphans().CheckVisit(fleet.Visit{Token: token, Grant: grant, Address: httpapi.RemoteIP(r), Network: networkID, IsLongPoll: isLongPoll})
+		return m.Orphans().CheckVisit(fleet.Visit{
+			Token:      token,
+			Grant:      grant,
+			Address:    httpapi.RemoteIP(r),
+			Network:    networkID,
+			IsLongPoll: isLongPoll,
+		})
 	}
 	return nil
 }

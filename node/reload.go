@@ -199,7 +199,8 @@ func (n *Node) followMoves(before []string, after []config.Collector) ([]network
 // describeMove explains what happens to the unread files of an inbox that has moved.
 func describeMove(m network.Move, collectors []config.Collector) message.Text {
 	text := message.Format("inbox %s moved from %s to %s and keeps its queues; unread files were not moved", message.CollectorID(m.Collector), m.From, m.To)
-	if slices.ContainsFunc(collectors, func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }) {
+	hasRetainingSenders := func(c config.Collector) bool { return c.Spool == m.To && c.Acknowledge == config.AcknowledgeProcessed }
+	if slices.ContainsFunc(collectors, hasRetainingSenders) {
 		return message.Format("%s; senders deliver the files that they retain again, so move only the files that do not arrive in the new directory, such as those from curl", text)
 	}
 	return text

@@ -65,7 +65,9 @@ var allowedImports = map[string][]string{
 	"node/history":            {"=spool", "=spool/disk", "=spool/outbox"},
 	"node/internal/display":   {"=httpapi", "=spool", "fsm"},
 	"node/config/routing":     {"spool", "fsm"},
-	"node/config":             {"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "=httpapi/dial", "spool", "fsm"},
+	"node/config": {
+		"node/config/sendwindow", "node/keyring", "node/config/routing", "node/machine/service", "=httpapi/dial", "spool", "fsm",
+	},
 	"node/config/preflight": { // only a test imports keyring
 		"node/config", "node/machine/datadir", "node/keyring", "node/machine/service", "httpapi/dial", "=spool", "=spool/disk",
 		"spool/outbox/intake",
@@ -162,9 +164,11 @@ var allowedImports = map[string][]string{
 	"spool/connector/remote": { // only the conformance suite imports copydir
 		"=spool", "spool/disk", "spool/copydir", "spool/connector/remote/remotetest",
 	},
-	"spool/connector/remote/s3":         {"=spool", "=spool/connector/remote"},
-	"spool/connector/remote/sftp":       {"=spool", "=spool/connector/remote"},
-	"spool/connector/remote/remotetest": {"spool/connector/remote", "node/nodetest", "spool/connector/remote/sftp", "spool/connector/remote/s3"},
+	"spool/connector/remote/s3":   {"=spool", "=spool/connector/remote"},
+	"spool/connector/remote/sftp": {"=spool", "=spool/connector/remote"},
+	"spool/connector/remote/remotetest": {
+		"spool/connector/remote", "node/nodetest", "spool/connector/remote/sftp", "spool/connector/remote/s3",
+	},
 
 	"httpapi/dial/proxy":       {"httpapi/dial"},
 	"httpapi/dial/tunnel":      {"httpapi", "=spool", "fsm"},
@@ -194,9 +198,11 @@ var reserved = map[string][]string{
 	"github.com/pkg/sftp":              {"spool/connector/remote/sftp", "spool/connector/remote/remotetest"},
 	"go.etcd.io/bbolt":                 {"spool", "node"},
 	"github.com/prometheus":            {"httpapi", "node", "cmd/bucket-relay/internal/bench"},
-	"os/user":                          {"spool/disk/userdb", "cmd/bucket-compare", "cmd/bucket-relay/systemtest", "spool/connector/remote/remotetest"},
-	"net/http":                         {"httpapi", "node", "cmd", "spool/connector/each", "spool/connector/remote"},
-	"log/slog":                         {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
+	"os/user": {
+		"spool/disk/userdb", "cmd/bucket-compare", "cmd/bucket-relay/systemtest", "spool/connector/remote/remotetest",
+	},
+	"net/http": {"httpapi", "node", "cmd", "spool/connector/each", "spool/connector/remote"},
+	"log/slog": {"httpapi", "node", "cmd", "spool", "membership"}, // fsm does not log
 }
 
 // areaOf returns the innermost listed directory of a file, or else its top-level directory.

@@ -40,7 +40,12 @@ const useTier = "declare the test's tier with package node/nodetest/tier, so tha
 func isTest(file string) bool { return strings.HasSuffix(file, "_test.go") }
 
 // testHelpers lists the packages that all test code may import.
-var testHelpers = []string{module + "/node/nodetest", module + "/node/nodetest/tier", module + "/node/nodetest/simnet", module + "/node/nodetest/wine"}
+var testHelpers = []string{
+	module + "/node/nodetest",
+	module + "/node/nodetest/tier",
+	module + "/node/nodetest/simnet",
+	module + "/node/nodetest/wine",
+}
 
 // supportsTests reports whether file is a test or belongs to a helper package, such as disktest.
 func supportsTests(file string) bool {
@@ -74,7 +79,8 @@ func belowMain(file string) bool {
 }
 
 func isPure(file string) bool {
-	return !isTest(file) && (within(file, "fsm") || within(file, "node/sending/delivery/schedule") || within(file, "node/sending/delivery/balance"))
+	isPlanner := within(file, "node/sending/delivery/schedule") || within(file, "node/sending/delivery/balance")
+	return !isTest(file) && (within(file, "fsm") || isPlanner)
 }
 
 // checkFile returns the findings in one file, named by its path in the tree.

@@ -57,7 +57,10 @@ func spellsCommand(file string, literal *ast.BasicLit) bool {
 }
 
 // conditionAreas create conditions. An assignment there would leave a condition's Detail with the former text.
-var conditionAreas = []string{"node/sending/delivery", "node/machine/diskguard", "node/status/expect", "node/network/fleet", "node/health", "node/receiving", "node/sending", "node/network/site"}
+var conditionAreas = []string{
+	"node/sending/delivery", "node/machine/diskguard", "node/status/expect",
+	"node/network/fleet", "node/health", "node/receiving", "node/sending", "node/network/site",
+}
 
 // readsReleasedText lists the files that may match the sentences of released versions, whose wording is fixed. Each
 // entry says what depends on the match. A better hint is not a sufficient reason.

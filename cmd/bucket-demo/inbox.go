@@ -17,8 +17,8 @@ import (
 // first, until ctx is canceled. Files in an inbox are always complete. Names that start with a dot
 // belong to the relay.
 //
-// process must remove the file as its last step, because the relay then counts the file as processed. If it fails, consumeLoop logs the error,
-// continues with the other files and retries in the next scan.
+// process must remove the file as its last step, because the relay then counts the file as processed. If it fails,
+// consumeLoop logs the error, continues with the other files and retries in the next scan.
 func consumeLoop(ctx context.Context, inboxes []string, process func(path string) error, log *slog.Logger) {
 	var failing errorFilter
 	onRead := func(inbox string, err error) {

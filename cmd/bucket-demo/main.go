@@ -87,7 +87,8 @@ The other commands control a running demo or run a single service.`,
 		&cobra.Group{ID: groupDemo, Title: "Run the demo:"},
 		&cobra.Group{ID: groupService, Title: "Run a single service:"},
 	)
-	root.AddCommand(inGroup(groupDemo, newUp(), newStatus(), newStartCmd(), newStopCmd(), newRestartCmd(), newKillCmd(), newDestroyCmd(), newLogs())...)
+	root.AddCommand(inGroup(groupDemo, newUp(), newStatus(), newStartCmd(),
+		newStopCmd(), newRestartCmd(), newKillCmd(), newDestroyCmd(), newLogs())...)
 	root.AddCommand(inGroup(groupService, newSensor(), newGateway(), newVisualize(), newArchive(), newProxy(), newAlive())...)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usageError{err} })
 	return root

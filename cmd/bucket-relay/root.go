@@ -102,6 +102,7 @@ func checkArgs(cmd *cobra.Command) {
 			return cli.Usage(err)
 		}
 		_, takes, _ := strings.Cut(cmd.Use, " ")
-		return cli.Usage(fmt.Errorf("got %s; usage: %s", console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes)))
+		return cli.Usage(fmt.Errorf("got %s; usage: %s",
+			console.Count(len(args), "argument", "arguments"), strings.TrimSpace(cmd.CommandPath()+" "+takes)))
 	}
 }

@@ -66,7 +66,16 @@ type Conn struct {
 func newConn(conn net.Conn, address string, handshake, stall time.Duration, p *paths) *Conn {
 	to := peerOf(conn)
 	now := time.Now()
-	c := &Conn{Conn: conn, socket: conn, to: to.Addr(), stall: stall, paths: p, peer: p.recordConnect(address, to), progressAt: now, heardAt: now}
+	c := &Conn{
+		Conn:       conn,
+		socket:     conn,
+		to:         to.Addr(),
+		stall:      stall,
+		paths:      p,
+		peer:       p.recordConnect(address, to),
+		progressAt: now,
+		heardAt:    now,
+	}
 	c.state, c.observed = readSocket(conn)
 	if c.state.least == 0 {
 		handshake = max(handshake, time.Microsecond) // the clock may be coarse

@@ -54,7 +54,13 @@ func (s *survey) sourcesOfOutputs() map[output][]string {
 // newLanes returns a lane for each cluster, with all of its ends. Outboxes that have a problem and
 // no cluster get a lane without a name.
 func (s *survey) newLanes() []Lane {
-	parts := laneParts{table: s.clusters, senders: map[string][]End{}, inboxes: map[string]End{}, sent: map[string]float64{}, sending: map[string]bool{}}
+	parts := laneParts{
+		table:   s.clusters,
+		senders: map[string][]End{},
+		inboxes: map[string]End{},
+		sent:    map[string]float64{},
+		sending: map[string]bool{},
+	}
 	parts.sources = s.sourcesOfOutputs()
 	parts.lacksWorker = map[string]bool{}
 	for _, c := range s.clusterRows {
@@ -84,7 +90,15 @@ func (s *survey) newLanes() []Lane {
 func (p laneParts) addNode(n NodeReport) {
 	rates := n.rates()
 	for _, sp := range n.Spools {
-		end := End{Kind: sp.Kind, Name: sp.Name, Node: n.Name, Count: 1, Status: spool.StatusOK, Dead: deadLetters(sp), Measured: n.Activity.StepS > 0}
+		end := End{
+			Kind:     sp.Kind,
+			Name:     sp.Name,
+			Node:     n.Name,
+			Count:    1,
+			Status:   spool.StatusOK,
+			Dead:     deadLetters(sp),
+			Measured: n.Activity.StepS > 0,
+		}
 		if n.isDown() {
 			end.worsen(spool.Condition{Status: statusDown, Reason: n.Error})
 		}

@@ -29,7 +29,9 @@ const (
 
 // rank returns the sort order of a status, with the worst first.
 func rank(status spool.Status) int {
-	order := []spool.Status{statusDown, spool.StatusStuck, statusWarning, statusSilent, statusLate, spool.StatusWaiting, spool.StatusOK, statusAdvice}
+	order := []spool.Status{
+		statusDown, spool.StatusStuck, statusWarning, statusSilent, statusLate, spool.StatusWaiting, spool.StatusOK, statusAdvice,
+	}
 	if i := slices.Index(order, status); i >= 0 {
 		return i
 	}

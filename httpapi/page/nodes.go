@@ -120,7 +120,14 @@ func (s *survey) newDeadRows() []DeadRow {
 				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Label: s.names.ofSpool(sp, n.Name), Files: files})
 			}
 			if files := sp.Retained.Failed; files > 0 {
-				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Label: s.names.ofSpool(sp, n.Name), Files: files, AtWorkers: true})
+				rows = append(rows, DeadRow{
+					Node:      n.id(),
+					Name:      n.Name,
+					Spool:     sp.Name,
+					Label:     s.names.ofSpool(sp, n.Name),
+					Files:     files,
+					AtWorkers: true,
+				})
 			}
 		}
 	}
@@ -161,7 +168,9 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 		if sp.Kind == httpapi.KindOutbox {
 			row.Label = sp.Name
 			row.Queues = n.queuesOf(sp.Name, names)
-			row.Paused = slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return p.Kind == httpapi.PauseOutbox && p.Name == sp.Name })
+			row.Paused = slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool {
+				return p.Kind == httpapi.PauseOutbox && p.Name == sp.Name
+			})
 		}
 		if sp.Outbox != nil {
 			row.SavedBytes = sp.Outbox.SavedBytes

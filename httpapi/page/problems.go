@@ -71,7 +71,11 @@ func groupProblems(all []Problem) (listed []Problem, members map[string][]Proble
 			continue
 		}
 		first := similar[0]
-		group := Problem{ID: "group " + string(first.Status) + " " + first.similar, Title: number(len(similar)) + " " + first.similar, Members: len(similar)}
+		group := Problem{
+			ID:      "group " + string(first.Status) + " " + first.similar,
+			Title:   number(len(similar)) + " " + first.similar,
+			Members: len(similar),
+		}
 		group.Status = first.Status
 		group.Remedy = first.Remedy
 		group.AtWorker = first.AtWorker

@@ -44,7 +44,9 @@ func (n NodeReport) inferProblems(expectations []httpapi.Expectation) (all []htt
 		add(httpapi.SourceNode, n.Name, spool.Waiting(spool.CodeWebhook, "a webhook fails", "see the node's details for the cause, and for the command that tests the webhook on that node"))
 	}
 	for _, e := range n.Status.Expectations {
-		counts := slices.ContainsFunc(expectations, func(other httpapi.Expectation) bool { return other.Name == e.Name && other.State == e.State })
+		counts := slices.ContainsFunc(expectations, func(other httpapi.Expectation) bool {
+			return other.Name == e.Name && other.State == e.State
+		})
 		if counts && !e.Condition().OK() {
 			add(httpapi.SourceExpect, e.Name, e.Condition())
 		}

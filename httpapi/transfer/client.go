@@ -101,8 +101,20 @@ func NewClient(cfg ClientConfig) *Client {
 		MaxIdle: cmp.Or(cfg.MaxIdle, 30),
 		Expect:  continueTimeout,
 	}
-	known := &peers{from: cfg.Access.From, mode: cfg.Compress, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), byAddress: map[string]*peer{}}
-	c := &Client{nodeID: cfg.NodeID, name: cfg.Name, access: cfg.Access, peers: known, tallies: cfg.Tallies, pooled: known.transport(transport)}
+	known := &peers{
+		from:      cfg.Access.From,
+		mode:      cfg.Compress,
+		log:       cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		byAddress: map[string]*peer{},
+	}
+	c := &Client{
+		nodeID:  cfg.NodeID,
+		name:    cfg.Name,
+		access:  cfg.Access,
+		peers:   known,
+		tallies: cfg.Tallies,
+		pooled:  known.transport(transport),
+	}
 	transport.MaxIdle = 0
 	transport.Expect = 24 * time.Hour
 	c.oneShot = known.transport(transport)
@@ -205,7 +217,13 @@ func (c *Client) put(ctx context.Context, to link.Endpoint, o link.Offer, offset
 	if offset > 0 || o.LateDigest != nil { // a chunked body has no Content-Length
 		h.Set(headerLength, formatCount(o.Size))
 	}
-	x := &exchange{body: io.NewSectionReader(o.Body, start, o.Size-start), size: o.Size - start, timeout: receiptTimeout(o.Size), access: c.access, peer: c.peers.get(to.Address)}
+	x := &exchange{
+		body:    io.NewSectionReader(o.Body, start, o.Size-start),
+		size:    o.Size - start,
+		timeout: receiptTimeout(o.Size),
+		access:  c.access,
+		peer:    c.peers.get(to.Address),
+	}
 	x.mayResume = offset == 0
 	x.noReplay = target != ""
 	if paced, ok := o.Body.(link.PacedBody); ok {

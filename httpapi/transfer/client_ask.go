@@ -45,12 +45,16 @@ func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys
 }
 
 // askAt sends a query to a path. It returns the states in the caller's order, and the load if the response has one.
-func (c *Client) askAt(ctx context.Context, to link.Endpoint, path, cluster string, keys []askedKey) ([]spool.Processing, *spool.Load, error) {
+func (c *Client) askAt(
+	ctx context.Context, to link.Endpoint, path, cluster string, keys []askedKey,
+) ([]spool.Processing, *spool.Load, error) {
 	return c.askWith(ctx, c.newRequest(methodAsk, to, path), to, cluster, keys, firstByteTimeout+time.Duration(len(keys))*perPart)
 }
 
 // askWith is like askAt for a prepared request.
-func (c *Client) askWith(ctx context.Context, req *http.Request, to link.Endpoint, cluster string, keys []askedKey, timeout time.Duration) ([]spool.Processing, *spool.Load, error) {
+func (c *Client) askWith(
+	ctx context.Context, req *http.Request, to link.Endpoint, cluster string, keys []askedKey, timeout time.Duration,
+) ([]spool.Processing, *spool.Load, error) {
 	query := encodeQuery(keys)
 	resp, body, err := c.sendQuery(ctx, req, to, cluster, query, timeout)
 	if err != nil {
@@ -78,7 +82,9 @@ func (c *Client) askWith(ctx context.Context, req *http.Request, to link.Endpoin
 }
 
 // sendQuery sends a query on the connections of the files and reads the response.
-func (c *Client) sendQuery(ctx context.Context, req *http.Request, to link.Endpoint, cluster string, query []byte, timeout time.Duration) (*http.Response, []byte, error) {
+func (c *Client) sendQuery(
+	ctx context.Context, req *http.Request, to link.Endpoint, cluster string, query []byte, timeout time.Duration,
+) (*http.Response, []byte, error) {
 	return fetch(c.prepareQuery(ctx, req, to, cluster, query), c.pooled, req, to, timeout)
 }
 

@@ -58,7 +58,13 @@ func (c *Client) postBatch(ctx context.Context, to link.Endpoint, b *batch) ([]s
 	if len(offers) > 0 {
 		setOrder(req.Header, offers[0])
 	}
-	x := &exchange{body: b.body(), size: b.size, timeout: receiptTimeout(b.size) + time.Duration(len(offers))*perPart, access: c.access, peer: c.peers.get(to.Address)}
+	x := &exchange{
+		body:    b.body(),
+		size:    b.size,
+		timeout: receiptTimeout(b.size) + time.Duration(len(offers))*perPart,
+		access:  c.access,
+		peer:    c.peers.get(to.Address),
+	}
 	for _, o := range offers {
 		if paced, ok := o.Body.(link.PacedBody); ok {
 			x.maxRead = paced.MaxRead()

@@ -100,12 +100,16 @@ func (c *Client) Settle(ctx context.Context, to link.Endpoint, outbox spool.Spoo
 }
 
 // fetch sends a request and reads at most maxResponseBytes of the response.
-func fetch(ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration) (*http.Response, []byte, error) {
+func fetch(
+	ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration,
+) (*http.Response, []byte, error) {
 	return fetchUpTo(ctx, via, req, to, timeout, maxResponseBytes)
 }
 
 // fetchUpTo is like fetch with another limit.
-func fetchUpTo(ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration, limit int64) (*http.Response, []byte, error) {
+func fetchUpTo(
+	ctx context.Context, via *http.Transport, req *http.Request, to link.Endpoint, timeout time.Duration, limit int64,
+) (*http.Response, []byte, error) {
 	limited, cancel := dial.WithResponseTimeout(ctx, timeout)
 	defer cancel()
 	var body []byte
@@ -126,7 +130,14 @@ func fetchUpTo(ctx context.Context, via *http.Transport, req *http.Request, to l
 
 // unreachable returns the error for a request without a file that got no response.
 func unreachable(ctx context.Context, to link.Endpoint, err error) *link.Error {
-	e := &link.Error{Outcome: link.Refused, Code: cmp.Or(accessErrorCode(err), link.CodeUnreachable), Detail: dial.Cause(err), Address: to.Address, Cost: costOf(err), Err: err}
+	e := &link.Error{
+		Outcome: link.Refused,
+		Code:    cmp.Or(accessErrorCode(err), link.CodeUnreachable),
+		Detail:  dial.Cause(err),
+		Address: to.Address,
+		Cost:    costOf(err),
+		Err:     err,
+	}
 	if ctx.Err() != nil {
 		e.Code = link.CodeCanceled
 	}

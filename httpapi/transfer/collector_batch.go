@@ -50,7 +50,15 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 	if err != nil {
 		return nil, err
 	}
-	b := &batchRun{Collector: c, inbox: inbox, peer: r.RemoteAddr, keys: keys, sender: sender, upload: uploadOf(r.Context()), inOrder: isInOrder(r)}
+	b := &batchRun{
+		Collector: c,
+		inbox:     inbox,
+		peer:      r.RemoteAddr,
+		keys:      keys,
+		sender:    sender,
+		upload:    uploadOf(r.Context()),
+		inOrder:   isInOrder(r),
+	}
 	defer b.drop()
 	b.readParts(parts)
 	b.publish()

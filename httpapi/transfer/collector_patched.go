@@ -57,7 +57,9 @@ func (c *Collector) putPatched(r *http.Request, body io.Reader) (responseFunc, e
 }
 
 // applyPatch builds the file in st and publishes it. It reads the body only if the sender has the base.
-func (c *Collector) applyPatch(d *delivery, st spool.Staging, body io.Reader, digest spool.Digest, proof patch.Proof) (responseFunc, error) {
+func (c *Collector) applyPatch(
+	d *delivery, st spool.Staging, body io.Reader, digest spool.Digest, proof patch.Proof,
+) (responseFunc, error) {
 	base, err := c.cfg.OpenBase(d.arrival())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", patch.ErrBase, err)

@@ -32,7 +32,9 @@ type senderComparisons struct {
 
 // run calls compare when the sender has a free slot. Before the sender would time out, it reports the files as pending
 // instead, and every release then asks again.
-func (all *comparisons) run(ctx context.Context, q spool.Takeover, compare func(spool.Takeover) (spool.Matches, error)) (spool.Matches, error) {
+func (all *comparisons) run(
+	ctx context.Context, q spool.Takeover, compare func(spool.Takeover) (spool.Matches, error),
+) (spool.Matches, error) {
 	sender := comparingSender(q.Origin)
 	own := all.enter(sender)
 	defer all.leave(sender)

@@ -327,7 +327,8 @@ func (x *exchange) failed(address string, err error) *link.Error {
 		e.Code = accessErrorCode(err)
 	case op != nil && op.Op == "dial":
 		e.Code = link.CodeUnreachable
-	case (timeout != nil && timeout.Timeout()) || dial.Is(err, syscall.ETIMEDOUT), errors.Is(err, errBodyStarted) && x.try.Load().conn.Stalled():
+	case (timeout != nil && timeout.Timeout()) || dial.Is(err, syscall.ETIMEDOUT),
+		errors.Is(err, errBodyStarted) && x.try.Load().conn.Stalled():
 		e.Code = link.CodeStalled
 		if x.exposed.Load() {
 			e.Detail = "the collector stopped reading the request, or the link is down"

@@ -36,14 +36,15 @@ const (
 	headerDeepPaths         = "Relay-Deep-Paths"     // in the response to methodWho: the collector accepts paths up to spool.MaxDepth
 	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
 	headerSlowLink          = "Relay-Slow-Link"      // in a response: the request's body arrived slowly, so compression would pay
-	headerInOrder           = "Relay-In-Order"       // in a request: the first failure ends the batch; a collector that supports this repeats the header
-	headerAfter             = "Relay-After"          // applies to the whole request: the idempotency key of a file that the inbox must know
-	headerAcknowledge       = "Relay-Acknowledge"    // in a response with receipts: acknowledgeProcessed if the sender should retain the files
-	headerAcceptPost        = "Accept-Post"          // in every response: the formats of a batch
-	headerTally             = "Relay-Tally"          // see "Tallies" in the package comment
-	headerPatches           = "Relay-Patches"        // in every response of a collector that accepts methodPatched
-	headerBase              = "Relay-Base"           // the SHA-256 of the base of a patch
-	headerBaseProof         = "Relay-Base-Proof"     // the proof of a patch
+	// in a request: the first failure ends the batch; a collector that supports this repeats the header
+	headerInOrder     = "Relay-In-Order"
+	headerAfter       = "Relay-After"       // applies to the whole request: the idempotency key of a file that the inbox must know
+	headerAcknowledge = "Relay-Acknowledge" // in a response with receipts: acknowledgeProcessed if the sender should retain the files
+	headerAcceptPost  = "Accept-Post"       // in every response: the formats of a batch
+	headerTally       = "Relay-Tally"       // see "Tallies" in the package comment
+	headerPatches     = "Relay-Patches"     // in every response of a collector that accepts methodPatched
+	headerBase        = "Relay-Base"        // the SHA-256 of the base of a patch
+	headerBaseProof   = "Relay-Base-Proof"  // the proof of a patch
 
 	headerOffset   = "Upload-Offset"
 	headerComplete = "Upload-Complete"

@@ -71,7 +71,9 @@ func (c *Collector) actOnJobs(r *http.Request, body io.Reader) (responseFunc, er
 }
 
 // actOnJobs sends an action for jobs, and returns them in the order of keys.
-func (c *Client) actOnJobs(ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string) ([]spool.Job, error) {
+func (c *Client) actOnJobs(
+	ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string,
+) ([]spool.Job, error) {
 	sorted, err := sortKeys(keys)
 	if err != nil {
 		return nil, badOffer(err)

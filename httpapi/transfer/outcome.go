@@ -152,7 +152,13 @@ func costOf(err error) link.Cost {
 // have published the file and the response may have been corrupted, so the outcome is Unknown
 // however little was sent.
 func badReceipt(status int, err error) *link.Error {
-	return &link.Error{Outcome: link.Unknown, Status: status, Code: link.CodeBadReceipt, Detail: fmt.Sprintf("%.500s", dial.Cause(err)), Err: err}
+	return &link.Error{
+		Outcome: link.Unknown,
+		Status:  status,
+		Code:    link.CodeBadReceipt,
+		Detail:  fmt.Sprintf("%.500s", dial.Cause(err)),
+		Err:     err,
+	}
 }
 
 // badOffer returns the error for an offer that no collector could accept.

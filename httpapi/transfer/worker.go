@@ -125,7 +125,9 @@ func (c *Collector) act(r *http.Request, body io.Reader) (responseFunc, error) {
 }
 
 // Act sends an action to a worker, as [link.Link.Act] describes. The request is safe for every kind of collector.
-func (c *Client) Act(ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
+func (c *Client) Act(
+	ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string,
+) (report spool.WorkerReport, err error) {
 	if action.IsForJobs() {
 		report.Jobs, err = c.actOnJobs(ctx, to, cluster, action, keys)
 		return report, err
@@ -140,7 +142,9 @@ func (c *Client) Act(ctx context.Context, to link.Endpoint, cluster string, acti
 	return spool.WorkerReport{States: states, Load: *load}, nil
 }
 
-func (c *Client) askWorker(ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string) ([]spool.Processing, *spool.Load, error) {
+func (c *Client) askWorker(
+	ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string,
+) ([]spool.Processing, *spool.Load, error) {
 	if len(keys) == 0 {
 		return c.askAt(ctx, to, string(action), cluster, nil)
 	}

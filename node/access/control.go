@@ -234,7 +234,8 @@ func (c *Control) TokenLoop(ctx context.Context) {
 
 // newGuard returns the guard that authenticates the connections of a node with identity i.
 func (c *Control) newGuard(i *keyring.Identity) *keyring.Guard {
-	return keyring.NewGuard(i, c.cfg.Settings.rules(), c.isRevoked, c.log.With("component", "security")) // Attach precedes the first connection
+	// Attach precedes the first connection
+	return keyring.NewGuard(i, c.cfg.Settings.rules(), c.isRevoked, c.log.With("component", "security"))
 }
 
 const (

@@ -194,7 +194,8 @@ func (cc *clientCredentials) certificateErr() error {
 	if cc.Now().Before(token.Expires) {
 		return errors.New("this node's certificate has expired according to its clock")
 	}
-	return httpapi.ProblemOf(fmt.Errorf("%w: the token %s expired at %s", httpapi.ErrNoToken, token.ID, token.Expires.UTC().Format(time.RFC3339)))
+	return httpapi.ProblemOf(fmt.Errorf("%w: the token %s expired at %s",
+		httpapi.ErrNoToken, token.ID, token.Expires.UTC().Format(time.RFC3339)))
 }
 
 // renew requests a certificate from a member, which may add the next token. After an error the node keeps both.
@@ -285,7 +286,8 @@ func (c *Control) CertificateLoop(ctx context.Context, servers Servers) {
 		c.guard.Cut() // close connections authenticated by a removed network key
 		own := c.client.current.Load()
 		if own.text != before {
-			c.log.Info("token renewed", "token", own.token.ID, "scopes", own.token.Scopes, "expires", own.token.Expires, "network_key", own.token.Key)
+			c.log.Info("token renewed",
+				"token", own.token.ID, "scopes", own.token.Scopes, "expires", own.token.Expires, "network_key", own.token.Key)
 		}
 		if !had || own.text != before {
 			c.network.Reconnect() // heartbeats need a connection that presents the certificate, and the view depends on the token

@@ -39,7 +39,14 @@ func (c *Control) abortWithdrawn(table fsm.Table) {
 
 // firstGrant returns the grant of a site's new token.
 func firstGrant(t keyring.Token) fsm.Grant {
-	g := fsm.Grant{Token: t.ID, Site: t.Holder, Scopes: t.Scopes, Options: t.Options, SendOptions: t.SendOptions, Subdirectories: t.Subdirectories}
+	g := fsm.Grant{
+		Token:          t.ID,
+		Site:           t.Holder,
+		Scopes:         t.Scopes,
+		Options:        t.Options,
+		SendOptions:    t.SendOptions,
+		Subdirectories: t.Subdirectories,
+	}
 	if t.Renews {
 		g.LifetimeMS = t.Expires.Sub(t.Made).Milliseconds()
 	} else {

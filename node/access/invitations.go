@@ -60,7 +60,8 @@ func (in Invitations) Handlers() admin.Handlers {
 			return err
 		}
 		if !req.DryRun {
-			r.ChangeLog().Info("site invited", "site", req.Name, "token", made.TokenID, "send", req.Send, "collect", req.Collect, "by", peerOf(r.Context()).caller)
+			r.ChangeLog().Info("site invited", "site", req.Name, "token", made.TokenID,
+				"send", req.Send, "collect", req.Collect, "by", peerOf(r.Context()).caller)
 		}
 		return admin.WriteJSON(w, made)
 	}}
@@ -208,5 +209,7 @@ func (in Invitations) warnings(req httpapi.InvitationRequest, servers []string) 
 
 // directoriesFor returns the clusters in order, without duplicates and without the wildcard.
 func directoriesFor(clusters []string) []string {
-	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(clusters))), func(name string) bool { return name == httpapi.EveryCluster })
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(clusters))), func(name string) bool {
+		return name == httpapi.EveryCluster
+	})
 }

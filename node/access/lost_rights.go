@@ -147,7 +147,8 @@ func PredatesRecord(made time.Time, record fsm.Token) bool { return made.UnixMil
 
 // withProvenRevision returns a token without its revision if it predates its record.
 func (rs Records) withProvenRevision(t keyring.Token) keyring.Token {
-	if t.Revision > 0 && slices.ContainsFunc(rs.member.View().Tokens, func(record fsm.Token) bool { return record.ID == t.ID && PredatesRecord(t.Made, record) }) {
+	isLaterRecord := func(record fsm.Token) bool { return record.ID == t.ID && PredatesRecord(t.Made, record) }
+	if t.Revision > 0 && slices.ContainsFunc(rs.member.View().Tokens, isLaterRecord) {
 		t.Revision = 0
 	}
 	return t

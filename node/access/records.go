@@ -120,7 +120,9 @@ func (rs Records) PutGrants(ctx context.Context, grants []fsm.Grant) error {
 }
 
 func (rs Records) writeGrants(ctx context.Context, grants []fsm.Grant) error {
-	_, err := rs.member.Write(ctx, fsm.GrantPut{Grants: grants}, func(ctx context.Context, c *httpapi.Client) error { return c.PutGrants(ctx, grants) })
+	_, err := rs.member.Write(ctx, fsm.GrantPut{Grants: grants}, func(ctx context.Context, c *httpapi.Client) error {
+		return c.PutGrants(ctx, grants)
+	})
 	return err
 }
 

@@ -217,7 +217,8 @@ func checkExists(ps *Problems, u Directory, known bool) {
 	case errors.Is(err, fs.ErrNotExist) && u.Role == RoleCopy:
 		ps.add(u.At, "mount it, or correct the path", "%s %s does not exist", u.Role, u.Path)
 	case errors.Is(err, fs.ErrNotExist):
-		ps.add(u.At, "create it with: "+message.BySystem(sudoFor(u.Path)+"mkdir -p ", "mkdir ")+ShellWord(u.Path), "%s %s does not exist", u.Role, u.Path)
+		ps.add(u.At, "create it with: "+message.BySystem(sudoFor(u.Path)+"mkdir -p ", "mkdir ")+ShellWord(u.Path),
+			"%s %s does not exist", u.Role, u.Path)
 	case err != nil:
 		ps.add(u.At, "make it readable for the user that runs the node", "%s %s: %v", u.Role, u.Path, Cause(err))
 	case !info.IsDir():

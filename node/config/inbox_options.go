@@ -34,7 +34,12 @@ func InboxOptions() []InboxOption {
 	return []InboxOption{
 		{Name: OptionReplace, Setting: "on_conflict: replace", Off: "suffix", apply: func(c *Collector) { c.OnConflict = "replace" }},
 		{Name: OptionBySender, Setting: "by_sender: true", Off: "false", apply: func(c *Collector) { c.BySender = true }},
-		{Name: OptionProcessed, Setting: "acknowledge: processed", Off: "published", apply: func(c *Collector) { c.Acknowledge = AcknowledgeProcessed }},
+		{
+			Name:    OptionProcessed,
+			Setting: "acknowledge: processed",
+			Off:     "published",
+			apply:   func(c *Collector) { c.Acknowledge = AcknowledgeProcessed },
+		},
 		{
 			Name:    OptionWorker,
 			Setting: "worker: true",

@@ -91,7 +91,8 @@ func (c *Config) override(env func(string) string, flags Overrides) (ps Problems
 		if text == "" {
 			continue
 		}
-		maps.DeleteFunc(c.source.positions, func(path string, _ Position) bool { return strings.HasPrefix(path, s.path+"[") }) // items of the file's list
+		// items of the file's list
+		maps.DeleteFunc(c.source.positions, func(path string, _ Position) bool { return strings.HasPrefix(path, s.path+"[") })
 		c.source.positions[s.path] = at
 		switch to := s.value.(type) {
 		case *string:

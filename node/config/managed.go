@@ -87,7 +87,8 @@ func (c Config) checkManaged(ps *Problems) {
 		return
 	}
 	hasRun := len(c.OpenedDirs()) > 0 // then the node waits for a file system that is not mounted yet
-	checkExists(ps, Directory{Role: "managed.base_dir", Path: c.Managed.BaseDir, At: c.At("managed.base_dir")}, hasRun || c.source.draft.creates(c.Managed.BaseDir))
+	baseDir := Directory{Role: "managed.base_dir", Path: c.Managed.BaseDir, At: c.At("managed.base_dir")}
+	checkExists(ps, baseDir, hasRun || c.source.draft.creates(c.Managed.BaseDir))
 }
 
 // rights returns the content of the node's token, or the zero Token if it has none.
@@ -152,7 +153,8 @@ func (c *derivation) addOutbox(cluster fsm.ClusterName) {
 	u.Managed = true
 	u.Archive = c.Managed.Archive
 	u.Subdirectories = c.subdirectories
-	u.Nexthop, _ = routing.NewRules(routing.Rule{Match: regexp.MustCompile(""), Clusters: []fsm.ClusterName{cluster}}) // reserve has checked the name
+	// reserve has checked the name
+	u.Nexthop, _ = routing.NewRules(routing.Rule{Match: regexp.MustCompile(""), Clusters: []fsm.ClusterName{cluster}})
 	c.Uploaders = append(c.Uploaders, c.withDefaultArchive(u, "managed"))
 }
 
@@ -196,7 +198,8 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 // files wait at their senders instead of arriving without an option that the operator relies on.
 func (c *derivation) unsupported(cluster fsm.ClusterName, path string, options []string) (reason string, remedy message.Text) {
 	turnOff := func(option string) message.Text {
-		return message.Format("run %s", message.RunOnMember("sites set", message.Site(c.token.Holder)).With("--collect", message.Word(string(cluster)+",no-"+option)))
+		return message.Format("run %s",
+			message.RunOnMember("sites set", message.Site(c.token.Holder)).With("--collect", message.Word(string(cluster)+",no-"+option)))
 	}
 	if name, found := UnknownOption(options); found {
 		return "this version does not know the option " + quote(name), message.Format("upgrade bucket-relay at the site, or %s", turnOff(name))

@@ -157,7 +157,9 @@ func patternText(e *regexp.Regexp) any {
 }
 
 // spoolDifferences lists removed, changed and new outboxes or inboxes, matched by path.
-func spoolDifferences[T Uploader | Collector](kind string, dir func(string) message.Subject, before, after []T, pathOf func(T) string) (all []message.Text) {
+func spoolDifferences[T Uploader | Collector](
+	kind string, dir func(string) message.Subject, before, after []T, pathOf func(T) string,
+) (all []message.Text) {
 	find := func(in []T, one T) int {
 		return slices.IndexFunc(in, func(other T) bool { return pathOf(other) == pathOf(one) })
 	}

@@ -36,7 +36,12 @@ func (c Config) SpoolProbes() (all []SpoolProbe) {
 	for i, col := range c.Collectors {
 		entry := fmt.Sprintf("collectors[%d]", i)
 		p := SpoolProbe{Role: roleInbox, At: c.At(entry+".spool", entry), Dir: col.Spool, Paths: []string{col.Spool}}
-		cfg := inbox.Config{Dir: col.Spool, FileMode: col.FileMode, Group: col.FileGroup, AcknowledgeProcessed: col.Acknowledge == AcknowledgeProcessed}
+		cfg := inbox.Config{
+			Dir:                  col.Spool,
+			FileMode:             col.FileMode,
+			Group:                col.FileGroup,
+			AcknowledgeProcessed: col.Acknowledge == AcknowledgeProcessed,
+		}
 		p.Run = func(dirs []disk.Dir) error { return inbox.Probe(dirs[0], cfg) }
 		all = append(all, p)
 	}

@@ -50,7 +50,9 @@ func (q Query) selector() (part []byte, matches func(Event) bool) {
 		}
 	}
 	// The colon excludes JSON field names.
-	return appendQuoted([]byte{':'}, q.Name), func(e Event) bool { return q.Name != "" && (e.Name == q.Name || e.As == q.Name || e.ID == q.Name) }
+	return appendQuoted([]byte{':'}, q.Name), func(e Event) bool {
+		return q.Name != "" && (e.Name == q.Name || e.As == q.Name || e.ID == q.Name)
+	}
 }
 
 // Find returns the latest selected events. It sees all events added before the call. It searches from

@@ -169,7 +169,12 @@ func (l *Log) drop(events []Event) {
 	}
 	byTime := func(a, b Event) int { return a.At.Compare(b.At) }
 	l.dropped.Add(int64(len(events)))
-	l.addPending(Gap{From: slices.MinFunc(events, byTime).At, Until: slices.MaxFunc(events, byTime).At, Cause: causeDropped, Events: int64(len(events))})
+	l.addPending(Gap{
+		From:   slices.MinFunc(events, byTime).At,
+		Until:  slices.MaxFunc(events, byTime).At,
+		Cause:  causeDropped,
+		Events: int64(len(events)),
+	})
 }
 
 func (l *Log) addPending(g Gap) {

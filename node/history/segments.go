@@ -63,7 +63,14 @@ func (s *segments) path(number uint64) string {
 
 // openSegments finds the segments in dir, which need not exist. It only reads.
 func openSegments(dir string, limit int64, freeBytes func() int64) (*segments, error) {
-	s := &segments{dir: dir, limit: limit, segmentLimit: min(limit/minSegments, maxSegment), freeBytes: freeBytes, bound: limit, spans: map[uint64]span{}}
+	s := &segments{
+		dir:          dir,
+		limit:        limit,
+		segmentLimit: min(limit/minSegments, maxSegment),
+		freeBytes:    freeBytes,
+		bound:        limit,
+		spans:        map[uint64]span{},
+	}
 	var err error
 	s.sorted, err = list(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -137,10 +137,15 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 		}
 	}
 	c := Credentials{Certificate: r.upTo(t.Key).sign(leaf{
-		subject: pkix.Name{SerialNumber: t.ID, OrganizationalUnit: []string{strings.Join(send, " ")}, Organization: []string{collectAttribute(t)}, Locality: strings.Fields(t.NameOf(clientID(public)))},
-		names:   []string{clientID(public) + clientName},
-		from:    validFrom,
-		until:   until,
+		subject: pkix.Name{
+			SerialNumber:       t.ID,
+			OrganizationalUnit: []string{strings.Join(send, " ")},
+			Organization:       []string{collectAttribute(t)},
+			Locality:           strings.Fields(t.NameOf(clientID(public))),
+		},
+		names: []string{clientID(public) + clientName},
+		from:  validFrom,
+		until: until,
 	}, key)}
 	for _, m := range r.keys {
 		c.Keys = append(c.Keys, PublicKey{m.id.String(), publicBytes(&m.ca.key.PublicKey), m.tokens.Public().(ed25519.PublicKey)})

@@ -49,7 +49,15 @@ type Guard struct {
 // NewGuard returns a Guard for a node. revoked reports whether the token with the given id is
 // revoked, and may be nil. Call Cut after each new revocation.
 func NewGuard(i *Identity, r Rules, revoked func(token string) bool, log *slog.Logger) *Guard {
-	g := &Guard{Identity: i, revoked: revoked, log: log, peerKeys: make(map[netip.AddrPort]KeyID), otherKey: make(map[string]bool), logged: make(map[string]time.Time), open: make(map[*trackedConn]struct{})}
+	g := &Guard{
+		Identity: i,
+		revoked:  revoked,
+		log:      log,
+		peerKeys: make(map[netip.AddrPort]KeyID),
+		otherKey: make(map[string]bool),
+		logged:   make(map[string]time.Time),
+		open:     make(map[*trackedConn]struct{}),
+	}
 	g.SetRules(r)
 	return g
 }

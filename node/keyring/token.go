@@ -178,7 +178,14 @@ func (keys tokenKeys) check(text string, now time.Time) (Token, error) {
 }
 
 func (p payload) token(signer KeyID) Token {
-	t := Token{ID: p.ID, Scopes: strings.Fields(p.Scope), Expires: p.ExpiresAt.UTC(), Holder: p.Subject, Key: signer, SendOptions: p.SendOptions}
+	t := Token{
+		ID:          p.ID,
+		Scopes:      strings.Fields(p.Scope),
+		Expires:     p.ExpiresAt.UTC(),
+		Holder:      p.Subject,
+		Key:         signer,
+		SendOptions: p.SendOptions,
+	}
 	t.Revision = p.Revision
 	t.Renews = p.Renews
 	t.Options = p.Options

@@ -121,7 +121,14 @@ func (w *absenceWatch) census() census {
 			}
 			continue
 		}
-		a := absence{id: id, name: cmp.Or(g.Name, s.name), since: g.Outage.Since, isVoter: s.isVoter, inboxes: inboxes[id], kept: w.policy.KeepReason(id, state)}
+		a := absence{
+			id:      id,
+			name:    cmp.Or(g.Name, s.name),
+			since:   g.Outage.Since,
+			isVoter: s.isVoter,
+			inboxes: inboxes[id],
+			kept:    w.policy.KeepReason(id, state),
+		}
 		a.hasRelapsed = g.Outage.Relapses > 0
 		if c.isFlapping(g) {
 			a.flapping = &flapping{raft: g.Raft(), gossip: g.Address, crashes: g.Outage.Crashes > g.Outage.Relapses/2}

@@ -174,7 +174,13 @@ func (h *heartbeatMonitor) probeLoop(ctx context.Context) {
 
 // probeReachable probes each collector without an interval, and returns the time of the last successful
 // connection to each.
-func probeReachable(ctx context.Context, from *dial.Machine, before map[fsm.CollectorID]time.Time, table fsm.Table, beats map[fsm.CollectorID]fsm.Beat) map[fsm.CollectorID]time.Time {
+func probeReachable(
+	ctx context.Context,
+	from *dial.Machine,
+	before map[fsm.CollectorID]time.Time,
+	table fsm.Table,
+	beats map[fsm.CollectorID]fsm.Beat,
+) map[fsm.CollectorID]time.Time {
 	now := map[fsm.CollectorID]time.Time{}
 	for id, beat := range beats {
 		c, known := table.Collector(id)

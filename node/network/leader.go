@@ -135,7 +135,9 @@ func (m *Member) leaderName() string {
 
 // longAtLeader is like atLeader for slow operations. Once a leader is found, only ctx bounds the
 // operation.
-func (m *Member) longAtLeader(ctx context.Context, here func(context.Context) error, call func(context.Context, *httpapi.Client) error) error {
+func (m *Member) longAtLeader(
+	ctx context.Context, here func(context.Context) error, call func(context.Context, *httpapi.Client) error,
+) error {
 	return m.atLeader(context.WithoutCancel(ctx), datadir.NewID(),
 		func(context.Context) error { return here(ctx) },
 		func(_ context.Context, c *httpapi.Client) error {

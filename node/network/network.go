@@ -108,7 +108,9 @@ type Network struct {
 
 // New returns the network of a node. The initial table comes from the data directory or from the
 // static configuration. Nothing runs until Open is called.
-func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access) (_ *Network, err error) {
+func New(
+	cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, guard *keyring.Guard, access httpapi.Access,
+) (_ *Network, err error) {
 	n := &Network{deps: deps{
 		cfg:     cfg,
 		id:      id,
@@ -124,7 +126,14 @@ func New(cfg config.Config, id *datadir.Keeper, host Host, log *slog.Logger, gua
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)
 	}
 	n.lifetime, n.end = context.WithCancel(context.Background())
-	n.names, err = naming.Open(naming.Config{Name: cfg.Name, DataDir: cfg.DataDir, Kind: cfg.Kind(), Identity: id, Table: n.Table, Logger: log})
+	n.names, err = naming.Open(naming.Config{
+		Name:     cfg.Name,
+		DataDir:  cfg.DataDir,
+		Kind:     cfg.Kind(),
+		Identity: id,
+		Table:    n.Table,
+		Logger:   log,
+	})
 	if err != nil {
 		return nil, err
 	}

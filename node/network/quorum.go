@@ -66,7 +66,8 @@ func (c census) recoveryRemedy() message.Text {
 	}
 	chosen := c.bestSurvivor()
 	if chosen.id != c.self {
-		return message.Format("the network needs %s on %s, so %s", message.Run("recover").Mention(), message.Member(chosen.name), askStatus(chosen))
+		return message.Format("the network needs %s on %s, so %s",
+			message.Run("recover").Mention(), message.Member(chosen.name), askStatus(chosen))
 	}
 	running := []message.Subject{message.ThisNode()}
 	for _, other := range c.survivors {

@@ -237,9 +237,10 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 	got, err := r.put(ctx, reg)
 	known := r.stored()
 	r.reportSuccession() // the table may have arrived meanwhile
+	conflictsOnAssignedPort := errors.Is(err, httpapi.ErrConflict) && r.cfg.Port == 0 && r.effective.Port != 0
 	switch {
 	case err == nil:
-	case errors.Is(err, httpapi.ErrConflict) && r.cfg.Port == 0 && r.effective.Port != 0 && r.tables.takenElsewhere(r.address, r.effective.Port, r.effective.ID, known.Former):
+	case conflictsOnAssignedPort && r.tables.takenElsewhere(r.address, r.effective.Port, r.effective.ID, known.Former):
 		// The port was assigned to another collector while this one was not in the table.
 		r.skipPort()
 		return 0, errors.Join(err, r.close(ctx))

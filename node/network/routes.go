@@ -147,7 +147,8 @@ func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error
 	if err := n.checkClusterReadOnly(r, c); err != nil {
 		return err
 	}
-	if err := n.PutCluster(r.Context(), r.PathValue("name"), httpapi.ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.Portable()); err != nil {
+	if err := n.PutCluster(r.Context(), r.PathValue("name"),
+		httpapi.ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.Portable()); err != nil {
 		return err
 	}
 	return n.tables.respondChanged(w, r, "cluster set", r.PathValue("name"))

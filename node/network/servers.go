@@ -153,7 +153,12 @@ func openRoster(d deps) *site.Roster {
 	}
 	id := d.id.Get()
 	path := filepath.Join(d.cfg.DataDir, datadir.ServersFile)
-	r := site.NewRoster(site.RosterConfig{NodeID: id.NodeID, Servers: d.cfg.Network.Servers, OptedOut: !d.cfg.LearnsServers(), Logger: d.log.With("component", "network")})
+	r := site.NewRoster(site.RosterConfig{
+		NodeID:   id.NodeID,
+		Servers:  d.cfg.Network.Servers,
+		OptedOut: !d.cfg.LearnsServers(),
+		Logger:   d.log.With("component", "network"),
+	})
 	if err := r.Load(path, id.NetworkID); err != nil {
 		d.log.Warn("cannot read the saved addresses of the members; using network.servers until a member responds", "path", path, "err", err)
 	}

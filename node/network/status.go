@@ -93,7 +93,8 @@ func (n *Network) Fault() spool.Condition {
 			return spool.Stuck(spool.CodeNetwork, r.Reason, "set another `name` on this node and restart it, or stop the other node if this one replaces it")
 		}
 	}
-	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.advertise.fault(), m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.absences.census().recoveryFault())
+	return spool.Worst(m.waitFault(), m.splitFault(), m.keyFault(), m.advertise.fault(),
+		m.tablelessFault(), n.claimFault(m), m.orphans.Fault(), m.absences.census().recoveryFault())
 }
 
 // claimFault reports that sites have a newer table than the leader.

@@ -117,7 +117,8 @@ func (s *tableStore) offer(t fsm.Table) bool {
 func (s *tableStore) refresh(t fsm.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if t.Index > 0 && t.Index == s.table.Index && (!sameCollectors(t, s.table) || !slices.EqualFunc(t.Grants, s.table.Grants, fsm.Grant.Equal)) {
+	hasSameIndex := t.Index > 0 && t.Index == s.table.Index
+	if hasSameIndex && (!sameCollectors(t, s.table) || !slices.EqualFunc(t.Grants, s.table.Grants, fsm.Grant.Equal)) {
 		s.setLocked(t)
 	}
 }

@@ -22,7 +22,8 @@ func BlackHole(t testing.TB, address string) netip.AddrPort {
 	}
 	at := netip.MustParseAddrPort(address)
 	listener := socket()
-	if err := errors.Join(unix.Bind(listener, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())}), unix.Listen(listener, 0)); err != nil {
+	bindErr := unix.Bind(listener, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())})
+	if err := errors.Join(bindErr, unix.Listen(listener, 0)); err != nil {
 		t.Fatal(err)
 	}
 	bound, err := unix.Getsockname(listener)

@@ -119,7 +119,9 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 // Open opens the inbox of a collector and starts to listen. former is a previous id of the
 // collector, or "". The only inbox error that Open returns is spool.ErrLocked, and only with
 // exclusive. After any other error the inbox is reported as stuck, and Check retries.
-func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.CollectorID, exclusive bool) (closeCollector func(context.Context) error, _ error) {
+func (in *Inboxes) Open(
+	ctx context.Context, c config.Collector, former fsm.CollectorID, exclusive bool,
+) (closeCollector func(context.Context) error, _ error) {
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
 	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
 	r.worker = r.newWorker()
@@ -163,7 +165,8 @@ func (in *Inboxes) Open(ctx context.Context, c config.Collector, former fsm.Coll
 	}
 	r.server = access.NewServer(context.Background(), handler, log)
 	for _, ln := range listeners {
-		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)}, compress.DefaultLimit, log), func(err error) {
+		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)},
+			compress.DefaultLimit, log), func(err error) {
 			in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
 		})
 	}

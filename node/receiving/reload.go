@@ -16,7 +16,9 @@ import (
 // CloseRemoved closes the inboxes that were removed or changed. was and next are the old and the
 // new configuration. It returns the inboxes that stay open, the ids of the collectors that no
 // longer have an inbox, and descriptions of the failures.
-func (in *Inboxes) CloseRemoved(ctx context.Context, was, next []config.Collector) (stay []config.Collector, orphans []fsm.CollectorID, failed []health.Failure) {
+func (in *Inboxes) CloseRemoved(
+	ctx context.Context, was, next []config.Collector,
+) (stay []config.Collector, orphans []fsm.CollectorID, failed []health.Failure) {
 	in.SaveLedgers() // a moved inbox needs the records of its former directory
 	for _, c := range was {
 		if slices.Contains(next, c) {
@@ -78,7 +80,8 @@ func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []message.Text)
 			continue
 		}
 		if issues := r.blockers(); len(issues) > 0 {
-			lines = append(lines, message.Format("cannot open inbox %s: %s; %s", message.InboxDir(c.Spool), issues[0].ReasonText().Within(c.Spool), issues[0].RemedyText()))
+			lines = append(lines, message.Format("cannot open inbox %s: %s; %s",
+				message.InboxDir(c.Spool), issues[0].ReasonText().Within(c.Spool), issues[0].RemedyText()))
 		}
 	}
 	return lines
@@ -132,5 +135,8 @@ func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.Collect
 
 func (in *Inboxes) logFailure(c config.Collector, wanted string, err error) health.Failure {
 	in.log.Error("cannot apply the configuration to an inbox", "path", c.Spool, "wanted", wanted, "err", err)
-	return health.Failure{Cause: "inbox " + c.Spool, Reason: message.Format("inbox %s cannot be %s: %v", message.InboxDir(c.Spool), wanted, err)}
+	return health.Failure{
+		Cause:  "inbox " + c.Spool,
+		Reason: message.Format("inbox %s cannot be %s: %v", message.InboxDir(c.Spool), wanted, err),
+	}
 }

@@ -64,7 +64,8 @@ func (r *role) locate(ctx context.Context, open func(string) (disk.Dir, error), 
 		}
 	}
 	resultsErr := r.locateResults(ctx, search, last, queue)
-	return errors.Join(listErr, resultsErr, r.deadLetters(func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Matches(e.ID, e.Name) }).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
+	mayMatch := func(e outbox.DeadEntry) bool { return e.Name == "" || search.Wanted.Matches(e.ID, e.Name) }
+	return errors.Join(listErr, resultsErr, r.deadLetters(mayMatch).Each(ctx, func(id spool.ID, d httpapi.DeadFile) error {
 		if search.Wanted.Matches(id, d.Name) {
 			search.AddFailed(d, r.acknowledgesProcessed())
 			return search.CheckLimit()

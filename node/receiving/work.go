@@ -171,7 +171,8 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 	case !w.IsUrgent:
 		return nil
 	case !s.stoppedSince.IsZero():
-		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the consumer is stopped with "+files+": `bucket-relay each` is not running",
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped,
+			"the consumer is stopped with "+files+": `bucket-relay each` is not running",
 			message.Format("start `bucket-relay each` for %s; if the inbox no longer needs it, run %s", path, message.Run("each", message.Word(path)).With("--stop").AsRoot())))
 		issue.Since = slices.MaxFunc([]time.Time{s.stoppedSince, w.Oldest}, time.Time.Compare)
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, 0)
@@ -179,7 +180,8 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 			issue.Status = spool.StatusStuck
 		}
 	case w.State == httpapi.WorkStopped:
-		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped, "the consumer is stopped with "+files+": no program takes them",
+		issue = subject.Issue(causeWorkerStopped, spool.Waiting(spool.CodeWorkerStopped,
+			"the consumer is stopped with "+files+": no program takes them",
 			"start or repair the program that reads "+path))
 		issue.Since = slices.MaxFunc([]time.Time{s.pace.advanced, w.Oldest}, time.Time.Compare)
 	case w.State == httpapi.WorkBehind && connector.IsOverdue(w.oldestUnread):

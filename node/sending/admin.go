@@ -54,7 +54,12 @@ func (o *Outboxes) serveDrop(w http.ResponseWriter, r *admin.Request) error {
 }
 
 // changeQueue serves a move or a drop. It has no timeout. The counted changes are durable when it responds.
-func (o *Outboxes) changeQueue(w http.ResponseWriter, r *admin.Request, action string, change func(*delivery.Uploader, httpapi.QueueChange) (delivery.Changed, error)) error {
+func (o *Outboxes) changeQueue(
+	w http.ResponseWriter,
+	r *admin.Request,
+	action string,
+	change func(*delivery.Uploader, httpapi.QueueChange) (delivery.Changed, error),
+) error {
 	var c httpapi.QueueChange
 	if err := r.Decode(&c); err != nil {
 		return err
@@ -74,10 +79,17 @@ func (o *Outboxes) changeQueue(w http.ResponseWriter, r *admin.Request, action s
 		return queueProblem(err)
 	}
 	if !c.DryRun {
-		r.ChangeLog().Info("queue changed by request", "change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To, "files", done.Files, "left", done.Left,
+		r.ChangeLog().Info("queue changed by request",
+			"change", action, "outbox", c.Spool, "queue", c.Queue, "to", c.To, "files", done.Files, "left", done.Left,
 			"delivered", done.Delivered)
 	}
-	return admin.WriteJSON(w, httpapi.QueueChanged{Files: done.Files, Left: done.Left, Delivered: done.Delivered, AtStandIns: done.AtStandIns, Time: c.Before})
+	return admin.WriteJSON(w, httpapi.QueueChanged{
+		Files:      done.Files,
+		Left:       done.Left,
+		Delivered:  done.Delivered,
+		AtStandIns: done.AtStandIns,
+		Time:       c.Before,
+	})
 }
 
 // serveSkip makes the first file of an ordered queue a dead letter.
@@ -98,7 +110,8 @@ func (o *Outboxes) serveSkip(w http.ResponseWriter, r *admin.Request) error {
 		return queueProblem(err)
 	}
 	if !s.DryRun {
-		r.ChangeLog().Info("queue changed by request", "change", "first file skipped", "outbox", s.Spool, "queue", s.Queue, "item", skipped.ID.String(), "name", skipped.Name)
+		r.ChangeLog().Info("queue changed by request", "change", "first file skipped",
+			"outbox", s.Spool, "queue", s.Queue, "item", skipped.ID.String(), "name", skipped.Name)
 	}
 	return admin.WriteJSON(w, httpapi.QueueSkipped{Name: skipped.Name, ID: skipped.ID.String(), Reason: skipped.Reason})
 }

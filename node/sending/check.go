@@ -237,7 +237,18 @@ func (o *Outboxes) formerRole(c config.Uploader, r *role) *role {
 		name = fmt.Sprintf("%s (replaced %d)", c.Name, i)
 	}
 	r.outbox.Rescan()
-	return &role{cfg: c, name: name, outbox: r.outbox, uploader: r.uploader, links: r.links, tallies: r.tallies, rate: r.rate, monitor: r.monitor, log: r.log, former: true}
+	return &role{
+		cfg:      c,
+		name:     name,
+		outbox:   r.outbox,
+		uploader: r.uploader,
+		links:    r.links,
+		tallies:  r.tallies,
+		rate:     r.rate,
+		monitor:  r.monitor,
+		log:      r.log,
+		former:   true,
+	}
 }
 
 // checkDraining closes a draining directory that is empty or gone.

@@ -66,7 +66,9 @@ func (ds *outboxDirs) count(d *outboxDir) view {
 		return v
 	}
 	v.left = leftovers{reuse: ds.reuseOf(&v)}
-	v.left.isMoving = slices.ContainsFunc(ds.in(statePending), func(next *outboxDir) bool { return next.cfg.Copy != "" && next.cfg.Copy == v.record.Copy })
+	v.left.isMoving = slices.ContainsFunc(ds.in(statePending), func(next *outboxDir) bool {
+		return next.cfg.Copy != "" && next.cfg.Copy == v.record.Copy
+	})
 	counted := v // a task that hangs keeps this copy
 	open := ds.roles()
 	if !d.counting.Run(diskguard.CheckWait, func() { counted.count(ds.mounts.Host(), open) }) {

@@ -84,7 +84,9 @@ func createDefaultSpool(path string) error {
 }
 
 // resendCopied adds the selected files of a copied directory to its backlog.
-func (r *role) resendCopied(ctx context.Context, req httpapi.Resend, pattern spool.Pattern, resend *delivery.Resend, tally *resendTally) error {
+func (r *role) resendCopied(
+	ctx context.Context, req httpapi.Resend, pattern spool.Pattern, resend *delivery.Resend, tally *resendTally,
+) error {
 	if diskguard.IsStalled(r.copying.Monitor()) {
 		return diskguard.ErrStalled
 	}

@@ -151,7 +151,9 @@ func isFromInbox(err error) bool {
 }
 
 // askInbox asks about the files with the indexes in open, until none is pending, and stores their matches.
-func (t takeover) askInbox(ctx context.Context, c fsm.Collector, files []spool.Candidate, open []int, matches []spool.Match) (isFresh bool, _ error) {
+func (t takeover) askInbox(
+	ctx context.Context, c fsm.Collector, files []spool.Candidate, open []int, matches []spool.Match,
+) (isFresh bool, _ error) {
 	queue := outbox.QueueName(string(c.Cluster), string(c.ID))
 	for {
 		q := spool.Takeover{Outbox: t.outbox, IsTallied: true}

@@ -50,7 +50,9 @@ func (r *role) sampleFetchers() {
 }
 
 // describe returns the status and the issues of the fetchers of the outbox at path. No issue stops the outbox.
-func (s *fetcherSample) describe(subject health.Subject, path string, ready intake.Readiness) (statuses []FetcherStatus, issues []health.Issue) {
+func (s *fetcherSample) describe(
+	subject health.Subject, path string, ready intake.Readiness,
+) (statuses []FetcherStatus, issues []health.Issue) {
 	for _, f := range s.fetchers {
 		own := fetcherIssues(subject, path, f)
 		if ready == intake.DoneFile { // a fetcher does not know the outbox's settings
@@ -117,7 +119,8 @@ const (
 // notReadyCondition rates the files that a fetcher has seen and left on the server.
 func notReadyCondition(f fetch.Fetcher, moreRemedy message.Text) spool.Condition {
 	late := f.NotReady
-	c := connector.ConditionByAge(spool.CodeFetch, late.Since, fmt.Sprintf("waits for %s: %s", examples(late), late.Reason), message.Format("%s%s", late.Remedy, moreRemedy))
+	c := connector.ConditionByAge(spool.CodeFetch, late.Since, fmt.Sprintf("waits for %s: %s",
+		examples(late), late.Reason), message.Format("%s%s", late.Remedy, moreRemedy))
 	// A daily round may have met an upload by chance. The next round then fetches the file without an operator.
 	if c.Status == spool.StatusStuck && f.LastRound.Equal(late.Since) && (f.IsRunning || !f.Due.IsZero()) {
 		c.Status = spool.StatusWaiting

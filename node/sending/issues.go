@@ -41,7 +41,8 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		if u.Condition.OK() {
 			continue
 		}
-		issue := subject.Issue(fmt.Sprint("unclaimed ", u.why.Code, " ", u.why.Cluster), u.Condition.WithCode(spool.CodeUnclaimed)).Affecting(u.Files, u.Condition.Since)
+		issue := subject.Issue(fmt.Sprint("unclaimed ", u.why.Code, " ", u.why.Cluster), u.Condition.WithCode(spool.CodeUnclaimed)).
+			Affecting(u.Files, u.Condition.Since)
 		if u.Sample != "" {
 			issue.SetReason("%s (example file: %s)", issue.ReasonText(), u.Sample)
 		}
@@ -52,8 +53,13 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 	all = append(all, s.obstacleIssues()...)
 	if s.Stats.Dead > s.countObstructed() { // dead letters are undelivered and are not retried automatically
 		remedy := message.Format("%s shows the reasons and ids; after you remove the cause, %s sends the files again; %s deletes one",
-			message.Run("dead ls"), message.Run("dead retry").With("--all").With("--outbox", message.Outbox(s.Name)), message.Run("dead rm", message.Choice("ID")).With("--yes"))
-		all = append(all, subject.Issue("dead letters", spool.Stuck(spool.CodeDeadLetters, "the outbox has dead letters", remedy)).Affecting(s.Stats.Dead-s.countObstructed(), time.Time{}))
+			message.Run("dead ls"), message.Run("dead retry").With("--all").With("--outbox", message.Outbox(s.Name)),
+			message.Run("dead rm", message.Choice("ID")).With("--yes"))
+		all = append(
+			all,
+			subject.Issue("dead letters", spool.Stuck(spool.CodeDeadLetters, "the outbox has dead letters", remedy)).
+				Affecting(s.Stats.Dead-s.countObstructed(), time.Time{}),
+		)
 	}
 	if s.Space.Shortage != "" {
 		all = append(all, subject.Issue("space", s.withRetained(spool.Waiting(spool.CodeDisk, "its disk is full, so programs may fail to write files there: "+s.Space.Shortage,

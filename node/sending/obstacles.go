@@ -19,7 +19,8 @@ func (s Status) obstacleIssues() []health.Issue {
 	if len(s.Obstacles) > 1 {
 		reason = message.Format("%s; %s shows further directories", reason, message.Run("dead ls"))
 	}
-	retry := message.Run("dead retry").With("--all").With("--code", message.Word(httpapi.CodeUnwritable)).With("--outbox", message.Outbox(s.Name))
+	retry := message.Run("dead retry").With("--all").
+		With("--code", message.Word(httpapi.CodeUnwritable)).With("--outbox", message.Outbox(s.Name))
 	remedy := message.Format("remove that cause in the inbox, and the files are sent automatically; %s sends them at once", retry)
 	switch {
 	case s.Config.Ordered:

@@ -114,7 +114,16 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		return nil, err
 	}
 	o := &Outboxes{life: life, node: &cfg, dirs: dirs, names: nameCache{load: cfg.NodeNames}, moved: make(chan struct{}, 1)}
-	o.Router = &Router{node: o.node, nodeName: cfg.NodeName, life: life, dirs: dirs, network: cfg.Network, pauses: paused, retainingHere: cfg.RetainingHere, reroute: make(chan struct{}, 1)}
+	o.Router = &Router{
+		node:          o.node,
+		nodeName:      cfg.NodeName,
+		life:          life,
+		dirs:          dirs,
+		network:       cfg.Network,
+		pauses:        paused,
+		retainingHere: cfg.RetainingHere,
+		reroute:       make(chan struct{}, 1),
+	}
 	o.Router.Restored, err = openHold(cfg, o.Router.routeSoon)
 	if err != nil {
 		return nil, err

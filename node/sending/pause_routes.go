@@ -25,7 +25,13 @@ func (rt *Router) servePause(w http.ResponseWriter, r *admin.Request) error {
 	if err != nil {
 		return err
 	}
-	model := httpapi.Pause{Kind: c.Kind, Name: c.Name, By: cmp.Or(c.By, r.RemoteAddr), Why: c.Why, Since: time.Now().UTC().Truncate(time.Second)}
+	model := httpapi.Pause{
+		Kind:  c.Kind,
+		Name:  c.Name,
+		By:    cmp.Or(c.By, r.RemoteAddr),
+		Why:   c.Why,
+		Since: time.Now().UTC().Truncate(time.Second),
+	}
 	if c.For != "" {
 		d, err := time.ParseDuration(c.For)
 		if err != nil || d <= 0 {
@@ -49,7 +55,8 @@ func (rt *Router) servePause(w http.ResponseWriter, r *admin.Request) error {
 	}
 	for i, p := range all {
 		all[i].CollectorName = p.CollectorNameIn(targets.catalog.CollectorNames)
-		r.ChangeLog().Info("paused by request", slog.String("kind", p.Kind), slog.String("name", p.Name), slog.String("by", p.By), slog.String("why", p.Why), until)
+		r.ChangeLog().Info("paused by request",
+			slog.String("kind", p.Kind), slog.String("name", p.Name), slog.String("by", p.By), slog.String("why", p.Why), until)
 	}
 	paused := httpapi.Paused{Pause: all[0], Others: all[1:]}
 	if !isEffective {

@@ -148,7 +148,8 @@ func (p *pauses) remove(kind string, names []string) error {
 		}
 	}
 	if len(left) == len(active) {
-		return message.Errorf("%w: %s %s is not paused on %s", httpapi.ErrNotFound, kind, message.Subject{Kind: message.Kind(kind), ID: names[0]}, message.ThisNode())
+		return message.Errorf("%w: %s %s is not paused on %s",
+			httpapi.ErrNotFound, kind, message.Subject{Kind: message.Kind(kind), ID: names[0]}, message.ThisNode())
 	}
 	return p.saved.Replace(left)
 }

@@ -34,7 +34,13 @@ func openHold(cfg Config, onChange func()) (*restored.Hold, error) {
 		generation = func() uint64 { return 0 }
 	}
 	saved, _ := cfg.Network.Table()
-	return restored.Open(restored.Config{DataDir: cfg.DataDir, Generation: generation, SavedIndex: saved.Index, OnChange: onChange, Logger: cfg.Logger})
+	return restored.Open(restored.Config{
+		DataDir:    cfg.DataDir,
+		Generation: generation,
+		SavedIndex: saved.Index,
+		OnChange:   onChange,
+		Logger:     cfg.Logger,
+	})
 }
 
 // modeAllHeldRules gives a file no cluster if one of its clusters has mode all.

@@ -160,7 +160,8 @@ func causeOfRetention(q delivery.QueueStatus) retentionCause {
 	switch {
 	case q.Condition.Code == spool.CodeRetained && r.Files < delivery.MaxRetained: // the queries fail
 		return retentionCause{message.Format("of a problem with %s (%s)", collector, q.Condition.ReasonText()), q.Condition.RemedyText(), isIdle}
-	case q.State == delivery.StateBackoff && holderOf(q) == q.Collector, q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
+	case q.State == delivery.StateBackoff && holderOf(q) == q.Collector,
+		q.State == delivery.StatePaused, q.Condition.Code == spool.CodeSendWindow:
 		return retentionCause{
 			text:   message.Format("the node cannot ask %s which files are processed (%s)", collector, q.Condition.ReasonText()),
 			remedy: message.First(q.Condition.RemedyText(), message.Format("check %s and the network path to it", collector)),

@@ -49,7 +49,8 @@ func (q stranded) siteRemedy() message.Text {
 	switch {
 	case !grant.Allows("collect:" + string(q.Cluster)):
 		restore := allowCollecting(grant.Site, q.Cluster)
-		return message.Format("the site's right was withdrawn; %s", message.First(q.clusterRemedy(), message.Format("deliver the files with %s", restore)))
+		return message.Format("the site's right was withdrawn; %s",
+			message.First(q.clusterRemedy(), message.Format("deliver the files with %s", restore)))
 	case current >= 0 && grant.Token != q.Token:
 		return message.Format("the site has a new device; %s", q.moveTo(collectors[current:current+1]))
 	case current < 0 && grant.Revision > 0:
@@ -97,7 +98,9 @@ func (q stranded) possibleOwner() string {
 func (q stranded) clusterRemedy() message.Text {
 	const condition = "if the inbox will not return"
 	cluster := q.table.Clusters[q.Cluster]
-	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool { return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token) })
+	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool {
+		return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token)
+	})
 	switch {
 	case len(active) == 0:
 		return nil

@@ -49,7 +49,8 @@ func (t ownToken) explainUnclaimed(all []Unclaimed) {
 
 // noCollectorRemedy is the remedy for a managed outbox whose cluster has no collector.
 func (t ownToken) noCollectorRemedy() message.Text {
-	change := message.RunOnMember("sites set", message.Site(t.remedies.Site)).With("--no-send", message.Cluster(t.managedFor)).With("--send", message.Choice("CLUSTER"))
+	change := message.RunOnMember("sites set", message.Site(t.remedies.Site)).
+		With("--no-send", message.Cluster(t.managedFor)).With("--send", message.Choice("CLUSTER"))
 	return message.Format("add an inbox for that cluster; if the cluster's name is wrong, run %s, which leaves the files in their directory", change)
 }
 

@@ -28,10 +28,11 @@ func (o *Outboxes) Locate(ctx context.Context, search *trace.Search) error {
 			errs = append(errs, err)
 			continue
 		}
-		errs = append(errs, err, r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
-			search.AddDead(deadFile(r, d), d.Queue)
-			return search.CheckLimit()
-		}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search))
+		errs = append(errs, err,
+			r.locateQueued(ctx, search, o.explainer(r)), r.outbox.DeadLetters().Find(ctx, search.Wanted, func(d outbox.Dead) error {
+				search.AddDead(deadFile(r, d), d.Queue)
+				return search.CheckLimit()
+			}), r.locateFetchDead(ctx, search), r.locateFetched(ctx, search))
 	}
 	return errors.Join(errs...)
 }

@@ -148,7 +148,11 @@ func (w *waiter) poll() httpapi.Waited {
 	}
 	for _, path := range w.spools {
 		if !isSeen[path] {
-			state.Directories = append(state.Directories, httpapi.WaitedDirectory{Path: path, Outcome: httpapi.WaitFailed, Reason: "it has left the configuration"})
+			state.Directories = append(state.Directories, httpapi.WaitedDirectory{
+				Path:    path,
+				Outcome: httpapi.WaitFailed,
+				Reason:  "it has left the configuration",
+			})
 		}
 	}
 	if w.outcomes != nil {

@@ -49,7 +49,8 @@ func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error 
 		}
 	}
 	if !req.DryRun {
-		r.ChangeLog().Info("queue changed by request", "change", "jobs withdrawn", "cluster", req.Cluster, "name", req.Name, "files", done.Files(), "left", done.Left)
+		r.ChangeLog().Info("queue changed by request", "change", "jobs withdrawn",
+			"cluster", req.Cluster, "name", req.Name, "files", done.Files(), "left", done.Left)
 	}
 	if err != nil {
 		return queueProblem(err)
@@ -115,7 +116,12 @@ func (r *role) withdraw(ctx context.Context, req httpapi.Withdrawal, done *httpa
 		if diskguard.IsStalled(r.copying.Monitor()) {
 			return nil, diskguard.ErrStalled
 		}
-		files, err := r.copying.Withdraw(ctx, copydir.Withdrawal{Cluster: req.Cluster, Matches: req.Matches, Before: req.Before, DryRun: req.DryRun})
+		files, err := r.copying.Withdraw(ctx, copydir.Withdrawal{
+			Cluster: req.Cluster,
+			Matches: req.Matches,
+			Before:  req.Before,
+			DryRun:  req.DryRun,
+		})
 		if err != nil {
 			return nil, err
 		}

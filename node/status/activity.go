@@ -171,7 +171,8 @@ func (r *Recorder) ratesLocked() []httpapi.ActivityRate {
 		})
 	}
 	slices.SortFunc(rates, func(a, b httpapi.ActivityRate) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Spool, b.Spool), cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Collector, b.Collector))
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Spool, b.Spool),
+			cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Collector, b.Collector))
 	})
 	return rates
 }

@@ -120,7 +120,12 @@ type collectorFailure struct {
 }
 
 // availability describes a cluster. absenceRemedy returns the advice about a collector's member, or nil unless it is absent.
-func availability(name string, cluster httpapi.Cluster, failing map[string]collectorFailure, absenceRemedy func(fsm.CollectorID) message.Text) spool.Condition {
+func availability(
+	name string,
+	cluster httpapi.Cluster,
+	failing map[string]collectorFailure,
+	absenceRemedy func(fsm.CollectorID) message.Text,
+) spool.Condition {
 	var remedy, spaceRemedy message.Text
 	total := len(cluster.Collectors)
 	var reachable, active, full int

@@ -198,7 +198,8 @@ func (r *Reporter) read(now roles) Snapshot {
 	view := r.cfg.Viewer.View()
 	sites := r.cfg.Network.Sites()
 	st, issues := r.status(view, now)
-	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites), r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
+	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites),
+		r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
 	if !r.cfg.IsClient {
 		issues = append(issues, r.tableIssues(now.outboxes)...)
 	}

@@ -76,7 +76,8 @@ func expiryCondition(site httpapi.Site) spool.Condition {
 	} else if site.Verified {
 		remedy = message.Format("run %s", message.RunOnMember("sites set", message.Site(site.Name)).With("--renew"))
 	}
-	return spool.Waiting(spool.CodeTokenExpiry, "its token expires at "+site.TokenExpires.UTC().Format(time.RFC3339)+" and does not renew itself", remedy)
+	return spool.Waiting(spool.CodeTokenExpiry,
+		"its token expires at "+site.TokenExpires.UTC().Format(time.RFC3339)+" and does not renew itself", remedy)
 }
 
 // dependentIssues returns one issue for the sites that depend on the same member for the same reason.

@@ -219,7 +219,13 @@ func (s *State) issues(node health.Subject, dataDir string) (all []health.Issue)
 		all = append(all, issue)
 	}
 	if len(s.restart) > 0 {
-		all = append(all, node.Issue("restart", spool.Waiting(spool.CodeSetting, "changed settings are not in effect yet: "+strings.Join(s.restart, ", "), "restart the node").WithCause(httpapi.CauseRestart)))
+		all = append(
+			all,
+			node.Issue(
+				"restart",
+				spool.Waiting(spool.CodeSetting, "changed settings are not in effect yet: "+strings.Join(s.restart, ", "), "restart the node").WithCause(httpapi.CauseRestart),
+			),
+		)
 	}
 	return all
 }

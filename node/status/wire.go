@@ -38,7 +38,12 @@ func outboxSpool(view display.View, s sending.Status, worst health.Issue) httpap
 		Fetchers: fetchersOf(s.Fetchers),
 		Notes:    outboxNotes(s),
 		Disk:     diskOf(s.Space),
-		Retained: httpapi.Retained{Files: s.Retained.Files, Bytes: s.Retained.Bytes, OldestS: secondsSince(s.Retained.Oldest), Failed: s.Retained.Failed},
+		Retained: httpapi.Retained{
+			Files:   s.Retained.Files,
+			Bytes:   s.Retained.Bytes,
+			OldestS: secondsSince(s.Retained.Oldest),
+			Failed:  s.Retained.Failed,
+		},
 	}
 	if a := s.Account; a != nil {
 		out.Account = &a.Account
@@ -201,7 +206,8 @@ func queuesOf(view display.View, s sending.Status) (queues []httpapi.Queue) {
 // unassignedQueuesOf returns the unassigned queues that hold files. Their files may go to any collector
 // of a cluster, so targetsOf, which lists collectors, does not cover them.
 func unassignedQueuesOf(view display.View, s sending.Status) []httpapi.Queue {
-	if queues := slices.DeleteFunc(queuesOf(view, s), func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }); len(queues) > 0 {
+	isAssignedOrEmpty := func(q httpapi.Queue) bool { return q.Collector != "" || q.Files == 0 }
+	if queues := slices.DeleteFunc(queuesOf(view, s), isAssignedOrEmpty); len(queues) > 0 {
 		return queues
 	}
 	return nil
@@ -238,7 +244,13 @@ func copyOf(s sending.Status) *httpapi.Copy {
 
 func fetchersOf(all []sending.FetcherStatus) (fetchers []httpapi.Fetcher) {
 	for _, f := range all {
-		out := httpapi.Fetcher{Source: f.Source, Running: f.IsRunning, LastRound: timeOf(f.LastRound), Failed: f.Failed.Count, NotReady: f.NotReady.Count}
+		out := httpapi.Fetcher{
+			Source:    f.Source,
+			Running:   f.IsRunning,
+			LastRound: timeOf(f.LastRound),
+			Failed:    f.Failed.Count,
+			NotReady:  f.NotReady.Count,
+		}
 		if f.Blocked.Reason != "" {
 			out.Cause = cmp.Or(string(f.Blocked.Cause), "local")
 		}

@@ -35,7 +35,8 @@ func unwritableError(dir string, cause error) error {
 func DeniedError(dir string) error {
 	user := userdb.OwnName()
 	return &spool.RemedyError{
-		Err:    fmt.Errorf("cannot write to %s: %w", dir, fs.ErrPermission),
-		Remedy: message.First(message.Of(mount.AccessRemedy(dir, user)), message.Format("run %s%s", message.Grant(user, dir), mount.VolumeHint(dir, user))),
+		Err: fmt.Errorf("cannot write to %s: %w", dir, fs.ErrPermission),
+		Remedy: message.First(message.Of(mount.AccessRemedy(dir, user)),
+			message.Format("run %s%s", message.Grant(user, dir), mount.VolumeHint(dir, user))),
 	}
 }

@@ -198,7 +198,14 @@ func (c *Copier) newPipeline() *pipeline {
 	p.obsolete = &obsoleteLetters{cfg: &c.cfg, ledger: c.ledger, feeds: c.feeds, dir: c.dir, beforeDrop: c.checkpoints.restart}
 	p.signals = &copiedSignals{ledger: c.ledger, dir: c.dir, mounts: c.mounts, isMarker: c.cfg.isMarker}
 	p.damage = &damageCheck{ledger: c.ledger, feeds: c.feeds, dir: c.dir, logger: c.cfg.Logger}
-	p.outcomes = &readOutcomes{ledger: c.ledger, dir: c.dir, damage: p.damage, absences: p.absences, torn: c.torn, outboxDir: c.cfg.Outbox.Dir()}
+	p.outcomes = &readOutcomes{
+		ledger:    c.ledger,
+		dir:       c.dir,
+		damage:    p.damage,
+		absences:  p.absences,
+		torn:      c.torn,
+		outboxDir: c.cfg.Outbox.Dir(),
+	}
 	p.unsettled = &unsettledFiles{dir: c.dir, feeds: c.feeds, isAsked: c.checkpoints.askFor, byName: map[string]unsettledFile{}}
 	p.writer = &copyWriter{dir: c.dir, unsettled: p.unsettled, history: c.history, checkMode: c.store.checkMode}
 	p.reads = &largeReads{

@@ -113,7 +113,13 @@ func (v *Verification) compareGroup(ctx context.Context, all []*comparedFile, is
 		return err
 	}
 	defer func() { _ = tree.Close() }() // it was only read
-	g := &comparedGroup{id: spool.NewSpoolID(), files: files, source: Source{Tree: tree, IsTree: true, evicts: true}, ask: v.askTarget, bytes: &v.bytes}
+	g := &comparedGroup{
+		id:     spool.NewSpoolID(),
+		files:  files,
+		source: Source{Tree: tree, IsTree: true, evicts: true},
+		ask:    v.askTarget,
+		bytes:  &v.bytes,
+	}
 	g.compare(ctx)
 	v.files.Add(int64(len(files)))
 	return cmp.Or(ctx.Err(), v.findDamage(ctx, files))

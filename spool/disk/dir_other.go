@@ -217,7 +217,14 @@ func (f osFile) Writer() (bool, error) { return false, ErrNoLease }
 func fromFileInfo(fi fs.FileInfo) Stat {
 	uid, gid := perm.IDs(fi) // Stat has 0 for an unknown owner
 	_, links := perm.Identify(fi)
-	return Stat{Size: fi.Size(), MTime: fi.ModTime().UTC(), Mode: fi.Mode(), Links: uint64(links), UID: uint32(max(uid, 0)), GID: uint32(max(gid, 0))}
+	return Stat{
+		Size:  fi.Size(),
+		MTime: fi.ModTime().UTC(),
+		Mode:  fi.Mode(),
+		Links: uint64(links),
+		UID:   uint32(max(uid, 0)),
+		GID:   uint32(max(gid, 0)),
+	}
 }
 
 // OpenRaw opens a file in d as an *os.File, which bbolt requires. It rejects symbolic links.

@@ -47,7 +47,8 @@ func openForListing(path string) (windows.Handle, error) {
 	if err != nil {
 		return windows.InvalidHandle, err
 	}
-	return windows.CreateFile(name, listAccess|windows.FILE_READ_ATTRIBUTES, shareAll, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	return windows.CreateFile(name, listAccess|windows.FILE_READ_ATTRIBUTES,
+		shareAll, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
 }
 
 // ExtendedPath returns the form of a directory's path that may exceed 260 characters. It appends the names unchanged.
@@ -142,7 +143,9 @@ func mayReplace(dir windows.Handle, name string) bool {
 }
 
 func (d *osDir) RenameNew(name string, to Dir, newName string) error {
-	return d.giveName("renamenew", name, windows.DELETE, to, newName, func(h, dir windows.Handle) error { return renameHandle(h, dir, newName, false) })
+	return d.giveName("renamenew", name, windows.DELETE, to, newName, func(h, dir windows.Handle) error {
+		return renameHandle(h, dir, newName, false)
+	})
 }
 
 func (d *osDir) Link(name string, to Dir, newName string) error {

@@ -118,7 +118,8 @@ func statHandle(h windows.Handle) (Stat, error) {
 		return Stat{}, err
 	}
 	var basic basicInfo
-	if err := windows.GetFileInformationByHandleEx(h, windows.FileBasicInfo, (*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic))); err != nil {
+	if err := windows.GetFileInformationByHandleEx(h, windows.FileBasicInfo,
+		(*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic))); err != nil {
 		return Stat{}, err
 	}
 	mode, err := modeOf(h, file.FileAttributes)
@@ -199,7 +200,8 @@ func renameHandle(h, dir windows.Handle, name string, replace bool) error {
 // removeHandle removes the name of an open file when the handle is closed.
 func removeHandle(h windows.Handle) error {
 	flags := uint32(windows.FILE_DISPOSITION_DELETE | windows.FILE_DISPOSITION_POSIX_SEMANTICS)
-	err := windows.NtSetInformationFile(h, &windows.IO_STATUS_BLOCK{}, (*byte)(unsafe.Pointer(&flags)), 4, windows.FileDispositionInformationEx)
+	err := windows.NtSetInformationFile(h, &windows.IO_STATUS_BLOCK{},
+		(*byte)(unsafe.Pointer(&flags)), 4, windows.FileDispositionInformationEx)
 	if lacksPOSIX(err) {
 		err = windows.NtSetInformationFile(h, &windows.IO_STATUS_BLOCK{}, new(byte(1)), 1, windows.FileDispositionInformation)
 	}

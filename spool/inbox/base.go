@@ -23,7 +23,8 @@ func (in *Inbox) OpenBase(a spool.Arrival) (spool.Base, error) {
 	if in.cfg.OnConflict != ConflictReplace {
 		return nil, errNoReplace
 	}
-	if err := errors.Join(in.layout.checkPath(a.Name), in.layout.checkSenderPath(a), in.layout.checkWindowsPath(in.layout.pathOf(a))); err != nil {
+	if err := errors.Join(in.layout.checkPath(a.Name), in.layout.checkSenderPath(a),
+		in.layout.checkWindowsPath(in.layout.pathOf(a))); err != nil {
 		return nil, err
 	}
 	f, err := in.dirs.root.Open(in.layout.pathOf(a))

@@ -137,7 +137,10 @@ func checkNotWorldWritable(d disk.Dir, on disk.FileSystem) error {
 	if on.Kind == disk.FAT { // it ignores chmod
 		remedy = "mount the disk with the options uid=" + threadUser() + ",umask=002"
 	}
-	return &spool.RemedyError{Err: message.Errorf("%w: %s is world-writable", spool.ErrUnsafe, message.Path(d.Path())), Remedy: message.Of(remedy)}
+	return &spool.RemedyError{
+		Err:    message.Errorf("%w: %s is world-writable", spool.ErrUnsafe, message.Path(d.Path())),
+		Remedy: message.Of(remedy),
+	}
 }
 
 // threadUser names the user of the calling thread. Set-up runs [Probe] on a thread that has the ids of the node's user.

@@ -88,10 +88,12 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 			return nil, err
 		}
 	}
-	if err := errors.Join(storeNumber(tx, w.prepare), storeOwners(tx, w.owners), storeTags(tx, w.tags), storeTallies(tx, w.tallies)); err != nil {
+	if err := errors.Join(storeNumber(tx, w.prepare), storeOwners(tx, w.owners),
+		storeTags(tx, w.tags), storeTallies(tx, w.tallies)); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(putMeta(tx, metaTimes, w.times), putMeta(tx, metaLocation, w.location), putMeta(tx, metaProcessed, w.processed)); err != nil {
+	if err := errors.Join(putMeta(tx, metaTimes, w.times),
+		putMeta(tx, metaLocation, w.location), putMeta(tx, metaProcessed, w.processed)); err != nil {
 		return nil, err
 	}
 	for _, k := range w.undo {

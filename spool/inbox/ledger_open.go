@@ -46,7 +46,9 @@ const ledgerRemedy = "remove %s to start a new ledger: files that were delivered
 // The id is stored twice, in ledger.db and in ledger-id. That distinguishes a first start from a
 // ledger that is missing or belongs to another inbox.
 // Errors: ErrLedgerLost, ErrLedgerCorrupt, ErrLedgerVersion, ErrLocked.
-func prepareLedger(relay disk.Dir, mustExist bool, setAside func(from disk.Dir, name, reason string) error) (made, fellBack bool, err error) {
+func prepareLedger(
+	relay disk.Dir, mustExist bool, setAside func(from disk.Dir, name, reason string) error,
+) (made, fellBack bool, err error) {
 	id, err := readLedgerID(relay)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && mustExist:
@@ -84,7 +86,10 @@ func ledgerError(kind error, relay disk.Dir, what string) error {
 	if errors.Is(kind, ErrLedgerCorrupt) {
 		first = "check the disk, then "
 	}
-	return &spool.RemedyError{Err: message.Errorf("%w: %s: %s", kind, message.Path(relay.Path()), what), Remedy: message.Of(first + fmt.Sprintf(ledgerRemedy, filepath.Join(relay.Path(), ledgerIDFile)))}
+	return &spool.RemedyError{
+		Err:    message.Errorf("%w: %s: %s", kind, message.Path(relay.Path()), what),
+		Remedy: message.Of(first + fmt.Sprintf(ledgerRemedy, filepath.Join(relay.Path(), ledgerIDFile))),
+	}
 }
 
 // makeLedger handles a missing ledger-id and reports whether it created a ledger. An empty

@@ -289,8 +289,20 @@ func (s *staging) finalize() error {
 }
 
 func (s *staging) rowOf(size int64, digest spool.Digest) row {
-	r := row{key: s.row.key, name: s.arrival.Name, publishedAs: s.in.layout.pathOf(s.arrival), size: size, digest: digest, idempotencyKey: s.arrival.Key}
-	r.provenance = Provenance{Sender: s.arrival.Sender, Hops: s.arrival.Hops, PossibleDuplicate: s.arrival.PossibleDuplicate, MTime: s.arrival.MTime}
+	r := row{
+		key:            s.row.key,
+		name:           s.arrival.Name,
+		publishedAs:    s.in.layout.pathOf(s.arrival),
+		size:           size,
+		digest:         digest,
+		idempotencyKey: s.arrival.Key,
+	}
+	r.provenance = Provenance{
+		Sender:            s.arrival.Sender,
+		Hops:              s.arrival.Hops,
+		PossibleDuplicate: s.arrival.PossibleDuplicate,
+		MTime:             s.arrival.MTime,
+	}
 	r.publishedAt(s.in.cfg.seams.now())
 	r.inOrder = s.arrival.InOrder && r.key.kind == keyItem
 	if s.row.key.kind == keyForeign {

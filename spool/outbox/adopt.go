@@ -108,7 +108,12 @@ func (a *adopter) adopt(q *Queue, items []Item, admit func(intake.File) intake.F
 // addWaiting counts a claim that cannot be adopted yet.
 func (a *adopter) addWaiting(why intake.Reason, name string) {
 	// A claimed file never stays on purpose, so its reason always has a remedy.
-	reason := intake.Reason{Code: cmp.Or(why.Code, intake.CodeUnrouted), Cluster: why.Cluster, Text: why.Text + " (claimed)", Remedy: cmp.Or(why.Remedy, intake.NoRule.Remedy)}
+	reason := intake.Reason{
+		Code:    cmp.Or(why.Code, intake.CodeUnrouted),
+		Cluster: why.Cluster,
+		Text:    why.Text + " (claimed)",
+		Remedy:  cmp.Or(why.Remedy, intake.NoRule.Remedy),
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.waiting[reason] = intake.Count{N: a.waiting[reason].N + 1, Sample: name}

@@ -76,7 +76,9 @@ func (rs *resender) list(ctx context.Context, since, until time.Time, matches fu
 }
 
 // listFiles returns the selected files of the archive in unspecified order.
-func (a *archive) listFiles(ctx context.Context, d *disk.Tree, inPeriod func(Archived) bool, matches func(name string) bool) (files []Archived, err error) {
+func (a *archive) listFiles(
+	ctx context.Context, d *disk.Tree, inPeriod func(Archived) bool, matches func(name string) bool,
+) (files []Archived, err error) {
 	var long []string // names that a shortened name may stem from
 	err = a.each(d, func(e disk.Entry) error {
 		if e.Type != 0 || spool.CheckPath(e.Name) != nil {

@@ -105,7 +105,13 @@ func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
 
 // add adds a file from the directory from to the batch.
 func (c *claimBatch) add(from disk.Dir, it Item, id spool.ID, to []intake.Recipient) {
-	c.files = append(c.files, &claim{File: &intake.File{Name: it.Name, Stat: it.stat, To: to}, id: id, from: from, fromName: it.fileName(), sourceItem: it})
+	c.files = append(c.files, &claim{
+		File:       &intake.File{Name: it.Name, Stat: it.stat, To: to},
+		id:         id,
+		from:       from,
+		fromName:   it.fileName(),
+		sourceItem: it,
+	})
 }
 
 // enqueue moves a batch into its queues. The caller must hold mu, and no earlier batch may be

@@ -135,7 +135,9 @@ const deadBatch = 512
 //
 // A copy that still differs from its receipt stays, and the error then wraps ErrDiffers. Under a new id it would
 // block an ordered queue, and its collector could no longer say what has happened to the delivered file.
-func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File) (int, error) {
+func (dl *DeadLetters) Retry(
+	ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File,
+) (int, error) {
 	var differs error
 	isRetried := func(d Dead) bool {
 		if !match(d) {
@@ -233,7 +235,9 @@ func (dl *DeadLetters) remove(ctx context.Context, queue string, ds []Dead) (int
 
 // eachBatch reads the selected dead letters once and passes the matching ones to do, in batches.
 // The dead letters of a queue are in the order that they had in that queue.
-func (dl *DeadLetters) eachBatch(ctx context.Context, selects DeadSelector, match func(Dead) bool, do func(queue string, ds []Dead) (int, error)) (int, error) {
+func (dl *DeadLetters) eachBatch(
+	ctx context.Context, selects DeadSelector, match func(Dead) bool, do func(queue string, ds []Dead) (int, error),
+) (int, error) {
 	if err := dl.calls.enter(); err != nil {
 		return 0, err
 	}

@@ -113,7 +113,12 @@ func (o *Outbox) checkDirs() error {
 	if err := disk.Within(o.dirs.root, relayName, o.dirs.relay); err != nil {
 		return err
 	}
-	for name, d := range map[string]disk.Dir{queuesName: o.dirs.queues, sharedName: o.dirs.shared.Dir, deadName: o.dirs.dead, doneName: o.dirs.done} {
+	for name, d := range map[string]disk.Dir{
+		queuesName: o.dirs.queues,
+		sharedName: o.dirs.shared.Dir,
+		deadName:   o.dirs.dead,
+		doneName:   o.dirs.done,
+	} {
 		if err := disk.Within(o.dirs.relay, name, d); err != nil {
 			return err
 		}

@@ -159,7 +159,15 @@ func (o *Outbox) createParts() {
 		claims:  o.claims,
 		counts:  map[string]int{},
 	}
-	o.mover = &mover{ordered: cfg.Ordered, ids: ids, origins: &o.origins, digests: o.digests, positions: o.positions, barriers: &o.barriers, claims: o.claims}
+	o.mover = &mover{
+		ordered:   cfg.Ordered,
+		ids:       ids,
+		origins:   &o.origins,
+		digests:   o.digests,
+		positions: o.positions,
+		barriers:  &o.barriers,
+		claims:    o.claims,
+	}
 	o.remover = &remover{
 		archive:   o.archive,
 		bodies:    o.bodies,

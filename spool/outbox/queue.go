@@ -367,7 +367,9 @@ func (q *Queue) Dequeue(ctx context.Context, n int) ([]Item, error) {
 
 // dequeueWith dequeues up to n items. pop supplies entries from memory, and refill reports whether it has
 // loaded more.
-func (q *Queue) dequeueWith(ctx context.Context, n int, pop func(n int) []queueEntry, refill func(context.Context) (bool, error)) (items []Item, err error) {
+func (q *Queue) dequeueWith(
+	ctx context.Context, n int, pop func(n int) []queueEntry, refill func(context.Context) (bool, error),
+) (items []Item, err error) {
 	if err := q.o.calls.enter(); err != nil {
 		return nil, err
 	}

@@ -143,7 +143,9 @@ func (rs *resender) stage(ctx context.Context, archive *disk.Tree, records disk.
 var errNotQueued = errors.New("cannot move the copy into its queues; see the node's log")
 
 // claimCopies performs R3, and sets errs for the files that are not queued.
-func (rs *resender) claimCopies(ctx context.Context, files []Archived, stats []disk.Stat, errs []error, admit func(intake.File) intake.File) error {
+func (rs *resender) claimCopies(
+	ctx context.Context, files []Archived, stats []disk.Stat, errs []error, admit func(intake.File) intake.File,
+) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

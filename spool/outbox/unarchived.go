@@ -90,7 +90,15 @@ func (q *Queue) unarchivedFile(entry, name string, positions positionRecords) (f
 	}
 	st, err = q.sharedDir().Stat(body)
 	id := digestIDOf(q.name, fileKey{}, body)
-	f = Archived{Name: name, Path: unarchivedPrefix + body, Size: st.Size, At: link.Changed(), modified: st.MTime, version: st.MTime, position: positions.of(id)}
+	f = Archived{
+		Name:     name,
+		Path:     unarchivedPrefix + body,
+		Size:     st.Size,
+		At:       link.Changed(),
+		modified: st.MTime,
+		version:  st.MTime,
+		position: positions.of(id),
+	}
 	if claimed, ok := claimTime(id.seq); ok {
 		f.version = claimed
 	}

@@ -64,7 +64,8 @@ func (s nameSearch) run() error {
 		return eachEntryBelow(parent, queue.Name, s.addQueued)
 	}
 	relay = disk.WithLongNames(relay)
-	return errors.Join(eachEntryBelow(relay, sharedName, s.addPlanned), eachEntryBelow(relay, queuesName, inQueues), eachEntryBelow(relay, deadName, inQueues))
+	return errors.Join(eachEntryBelow(relay, sharedName, s.addPlanned),
+		eachEntryBelow(relay, queuesName, inQueues), eachEntryBelow(relay, deadName, inQueues))
 }
 
 func (s nameSearch) add(name string) {

@@ -23,7 +23,8 @@ import (
 // of a queue is "<outbox>/<queue>". The spools keep the counters, which start at 0 with the
 // process.
 type Collector struct {
-	// All functions but Polls, Problems and AllowsSilence are required. They must be safe for concurrent use, and must not wait for a disk or a peer.
+	// All functions but Polls, Problems and AllowsSilence are required. They must be safe for concurrent use, and must
+	// not wait for a disk or a peer.
 
 	Status   func() httpapi.Status
 	Problems func() httpapi.ProblemList

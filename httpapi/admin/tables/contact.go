@@ -116,6 +116,12 @@ func (p *poll) recordOlderSite() {
 		return
 	}
 	if caller := p.r.Caller(); caller.Node != "" && caller.Token != "" {
-		p.server.cfg.RecordContact(httpapi.SiteContact{NodeID: caller.Node, Proven: true, Caller: caller, Address: httpapi.RemoteIP(p.r.Request), Every: max(p.wait, shortestPoll)})
+		p.server.cfg.RecordContact(httpapi.SiteContact{
+			NodeID:  caller.Node,
+			Proven:  true,
+			Caller:  caller,
+			Address: httpapi.RemoteIP(p.r.Request),
+			Every:   max(p.wait, shortestPoll),
+		})
 	}
 }

@@ -77,7 +77,8 @@ func (index *grantIndex) visibleTo(sc scope) (visible grantList) {
 	for _, cluster := range sc.collects {
 		lists = append(lists, index.barred[cluster])
 	}
-	if own, found := (fsm.Table{Grants: index.all.grants}).Grant(sc.caller.Token); found && sc.site != "" && own.Revision != sc.caller.Revision {
+	own, found := fsm.Table{Grants: index.all.grants}.Grant(sc.caller.Token)
+	if found && sc.site != "" && own.Revision != sc.caller.Revision {
 		var list grantList
 		list.add(forSites(own))
 		lists = append(lists, list)

@@ -132,7 +132,12 @@ func connect(ctx context.Context, d dial.Dialer, via *url.URL, address string) (
 
 // request sends CONNECT and reads the response. An error completes a sentence about the proxy.
 func request(conn net.Conn, user *url.Userinfo, address string) error {
-	req := &http.Request{Method: http.MethodConnect, URL: &url.URL{Opaque: address}, Host: address, Header: http.Header{"User-Agent": {"bucket-relay"}}}
+	req := &http.Request{
+		Method: http.MethodConnect,
+		URL:    &url.URL{Opaque: address},
+		Host:   address,
+		Header: http.Header{"User-Agent": {"bucket-relay"}},
+	}
 	if user != nil {
 		password, _ := user.Password()
 		req.Header.Set("Proxy-Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)))

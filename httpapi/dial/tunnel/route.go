@@ -229,7 +229,8 @@ func (g *Gateway) verify(ctx context.Context, c fsm.Collector) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
-	conn, err := g.cfg.Access.Secure(ctx, httpapi.AddressOf(c.Node, c.HostPort()), dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout}.Dial)
+	conn, err := g.cfg.Access.Secure(ctx, httpapi.AddressOf(c.Node, c.HostPort()),
+		dial.Dialer{From: g.cfg.Access.From, Timeout: connectTimeout}.Dial)
 	if err != nil {
 		return "", err
 	}

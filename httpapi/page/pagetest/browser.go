@@ -83,7 +83,8 @@ func openWindow(browser context.Context, t *testing.T) *Browser {
 		t.Fatalf("open a window: %v", err)
 	}
 	// The page must keep the focus when another test opens a window.
-	if _, err := chromedp.Call(b.ctx, emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true}); err != nil {
+	if _, err := chromedp.Call(b.ctx, emulation.SetFocusEmulationEnabled,
+		emulation.SetFocusEmulationEnabledParams{Enabled: true}); err != nil {
 		t.Fatal(err)
 	}
 	return b
@@ -136,7 +137,8 @@ func (b *Browser) Run(steps ...chromedp.Action[chromedp.Void]) {
 // AcceptCertificates makes the browser continue past certificate warnings, as a user would.
 func (b *Browser) AcceptCertificates() {
 	b.t.Helper()
-	if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
+	if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors,
+		security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
 		b.t.Fatal(err)
 	}
 }

@@ -96,7 +96,13 @@ func (c Check) InaccessibleDirs() (dirs []string) {
 
 // accessProblems also returns the directories in which the user can write.
 func (c Check) accessProblems() (_ config.Problems, usable map[string]bool) {
-	a := access{Config: c.Config, unit: cmp.Or(c.Unit, &service.Unit{}), own: disk.NewOwn(c.Config.OwnPaths()), mounts: map[string]*os.File{}, rejected: map[string]error{}}
+	a := access{
+		Config:   c.Config,
+		unit:     cmp.Or(c.Unit, &service.Unit{}),
+		own:      disk.NewOwn(c.Config.OwnPaths()),
+		mounts:   map[string]*os.File{},
+		rejected: map[string]error{},
+	}
 	a.usable = map[string]bool{}
 	for _, path := range slices.Concat(a.WritableDirs(), a.CopiedDirs()) { // with the caller's permissions, as systemd does with root's
 		if dir := cmp.Or(a.unit.MountOf(path), a.unit.ForReading().MountOf(path)); dir != "" && a.mounts[dir] == nil {

@@ -31,7 +31,8 @@ func (c Check) ProbeSpools(isSelected func(config.SpoolProbe) bool) (ps config.P
 		}
 		if err != nil {
 			reason, remedy := message.Explain(err)
-			ps.Add(p.At, message.First(remedy, c.probeRemedy(p.Paths[0], err)), "the node cannot use %s %s: %s", p.Role, p.Paths[0], reason.OneLine())
+			ps.Add(p.At, message.First(remedy, c.probeRemedy(p.Paths[0], err)), "the node cannot use %s %s: %s",
+				p.Role, p.Paths[0], reason.OneLine())
 		}
 	}
 	return ps

@@ -89,7 +89,9 @@ func (l *Letters) remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.Dea
 // It has no timeout, and continues after a file fails. The changes are durable when it returns. When ctx
 // ends, it stops between two files. An unknown id counts as a failure; a file that another caller handled
 // first does not.
-func (l *Letters) change(ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error) (httpapi.DeadChanged, error) {
+func (l *Letters) change(
+	ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error,
+) (httpapi.DeadChanged, error) {
 	done := httpapi.DeadChanged{AtWorkers: l.countAtWorkers()}
 	stores := l.stores(f.Spool, selectorOf(f))
 	if f.Spool != "" && len(stores) == 0 {

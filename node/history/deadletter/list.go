@@ -143,7 +143,9 @@ func firstEntries(es []entry, n int) []entry {
 }
 
 // each visits the dead letters that stores returns.
-func (l *Letters) each(ctx context.Context, spoolName string, selects outbox.DeadSelector, visit func(spool.ID, httpapi.DeadFile) error) error {
+func (l *Letters) each(
+	ctx context.Context, spoolName string, selects outbox.DeadSelector, visit func(spool.ID, httpapi.DeadFile) error,
+) error {
 	for _, b := range l.stores(spoolName, selects) {
 		if err := b.Each(ctx, visit); err != nil {
 			return err

@@ -12,7 +12,9 @@ import (
 
 // NamesIn returns the names to look for in an outbox or inbox. For a name or an id, that is the
 // wanted text itself. For a pattern, it also returns the matching files in dir.
-func (s *Search) NamesIn(ctx context.Context, open func(path string) (disk.Dir, error), dir string, subdirectories bool) (names []string, err error) {
+func (s *Search) NamesIn(
+	ctx context.Context, open func(path string) (disk.Dir, error), dir string, subdirectories bool,
+) (names []string, err error) {
 	names = []string{s.Wanted.Name}
 	pattern, ok := s.Wanted.Pattern()
 	if !ok {

@@ -80,7 +80,13 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 	}
 	s.addEvents()
 	SortSteps(s.steps)
-	self := httpapi.TracedNode{Name: t.cfg.Name, NodeID: t.cfg.NodeID, Since: Time(found.Since), More: found.More, ContinueBefore: Time(found.Continue)}
+	self := httpapi.TracedNode{
+		Name:           t.cfg.Name,
+		NodeID:         t.cfg.NodeID,
+		Since:          Time(found.Since),
+		More:           found.More,
+		ContinueBefore: Time(found.Continue),
+	}
 	self.Missed = history.DroppedEvents(found.Gaps)
 	self.Gap = describeGaps(found.Gaps)
 	_, self.Pattern = s.Wanted.Pattern()
@@ -90,7 +96,11 @@ func (t *Tracer) Trace(ctx context.Context, name string, before time.Time) httpa
 		self.Error = strings.Join(slices.Compact(strings.Split(err.Error(), "\n")), "; ") // the searches of one directory fail alike
 	}
 	isCut := found.More || errors.Join(errs...) != nil
-	return httpapi.Trace{Steps: s.steps, Nodes: append([]httpapi.TracedNode{self}, t.unknownSenders(s, present)...), Summary: t.summarize(ctx, s, found, isCut)}
+	return httpapi.Trace{
+		Steps:   s.steps,
+		Nodes:   append([]httpapi.TracedNode{self}, t.unknownSenders(s, present)...),
+		Summary: t.summarize(ctx, s, found, isCut),
+	}
 }
 
 // latest returns this node's latest events for all files.

@@ -33,5 +33,6 @@ func GiveToOwner(string) error { return nil }
 
 // IsFull reports whether err comes from a full disk or an exhausted quota.
 func IsFull(err error) bool {
-	return errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL) || errors.Is(err, windows.ERROR_DISK_QUOTA_EXCEEDED)
+	isDiskFull := errors.Is(err, windows.ERROR_DISK_FULL) || errors.Is(err, windows.ERROR_HANDLE_DISK_FULL)
+	return isDiskFull || errors.Is(err, windows.ERROR_DISK_QUOTA_EXCEEDED)
 }

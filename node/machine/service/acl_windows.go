@@ -94,7 +94,8 @@ func MakePrivate(path string) error {
 		return err
 	}
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
-	handle, err := windows.CreateFile(windows.StringToUTF16Ptr(path), windows.WRITE_DAC, share, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	handle, err := windows.CreateFile(windows.StringToUTF16Ptr(path), windows.WRITE_DAC,
+		share, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
 	if err != nil {
 		return &fs.PathError{Op: "set the ACL of", Path: path, Err: err}
 	}
@@ -108,7 +109,8 @@ func MakePrivate(path string) error {
 
 // readACL returns the owner of a path, and whether a matching account has any of the given rights.
 func readACL(path string, rights windows.ACCESS_MASK, matches func(*windows.SID) bool) (owner *windows.SID, isGranted bool, _ error) {
-	descriptor, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT, windows.OWNER_SECURITY_INFORMATION|windows.DACL_SECURITY_INFORMATION)
+	descriptor, err := windows.GetNamedSecurityInfo(path, windows.SE_FILE_OBJECT,
+		windows.OWNER_SECURITY_INFORMATION|windows.DACL_SECURITY_INFORMATION)
 	if err != nil {
 		return nil, false, &fs.PathError{Op: "read the ACL of", Path: path, Err: err}
 	}

@@ -106,7 +106,8 @@ func optionalPaths(dropIn string) []string {
 // openedBy returns the path that a line of [Settings.DropIn] opens, or "".
 func openedBy(line string) string {
 	name, value, _ := strings.Cut(line, "=")
-	if paths := withPaths(nil, value); len(paths) == 1 && slices.Contains([]string{"ReadWritePaths", "ReadOnlyPaths", "BindPaths", "BindReadOnlyPaths"}, name) {
+	opensPaths := slices.Contains([]string{"ReadWritePaths", "ReadOnlyPaths", "BindPaths", "BindReadOnlyPaths"}, name)
+	if paths := withPaths(nil, value); len(paths) == 1 && opensPaths {
 		return paths[0]
 	}
 	return ""

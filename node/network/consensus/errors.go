@@ -92,5 +92,9 @@ func withErrno(err error) error {
 // isConfigPending reports whether raft has rejected a call because of a concurrent change of its
 // configuration. Raft has no sentinels for these errors.
 func isConfigPending(err error) bool {
-	return err != nil && (strings.HasPrefix(err.Error(), "cannot restore snapshot now") || strings.HasPrefix(err.Error(), "configuration changed since"))
+	if err == nil {
+		return false
+	}
+	text := err.Error()
+	return strings.HasPrefix(text, "cannot restore snapshot now") || strings.HasPrefix(text, "configuration changed since")
 }

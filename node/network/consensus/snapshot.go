@@ -156,7 +156,15 @@ func (p *Peer) prepareSnapshot(b []byte, target restoreTarget) ([]byte, fsm.View
 	}
 	var changed bytes.Buffer
 	now := p.machine.View()
-	to := fsm.Target{NetworkID: ours, Index: target.after + 1, Beats: p.machine.Beats(), Tokens: now.Tokens, Grants: now.Table.Grants, ByToken: now.ByToken, MinLevel: now.MinLevel}
+	to := fsm.Target{
+		NetworkID: ours,
+		Index:     target.after + 1,
+		Beats:     p.machine.Beats(),
+		Tokens:    now.Tokens,
+		Grants:    now.Table.Grants,
+		ByToken:   now.ByToken,
+		MinLevel:  now.MinLevel,
+	}
 	for _, c := range now.Table.Clusters {
 		to.Collectors = append(to.Collectors, c.Collectors...)
 	}

@@ -108,7 +108,9 @@ func (a *Addresses) merge(records []httpapi.AddressRecord) {
 func (a *Addresses) all() ([]httpapi.AddressRecord, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.SortedFunc(maps.Values(a.records), func(x, y httpapi.AddressRecord) int { return cmp.Compare(x.NodeID, y.NodeID) }), a.changed
+	return slices.SortedFunc(maps.Values(a.records), func(x, y httpapi.AddressRecord) int {
+		return cmp.Compare(x.NodeID, y.NodeID)
+	}), a.changed
 }
 
 // copyLoop passes all records to write, and again after each change or failure, until ctx ends.

@@ -70,7 +70,8 @@ func (a Admin) adopt(r *admin.Request, req httpapi.SiteAdoption) (out httpapi.Ad
 		if err := a.recordOrphan(r.Context(), v, out.Sites[i]); err != nil {
 			return out, fmt.Errorf("record the token of %s: %w", v.name(), err)
 		}
-		r.ChangeLog().Info("site adopted by request", "site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked,
+		r.ChangeLog().Info("site adopted by request",
+			"site", v.name(), "token", v.Token.ID, "scopes", v.Token.Scopes, "revoked", out.Sites[i].Revoked,
 			"supersedes", out.Sites[i].Supersedes)
 	}
 	if err := a.adoptRights(r.Context(), lost); err != nil {
@@ -126,7 +127,13 @@ func planSites(req httpapi.SiteAdoption, orphans []visitor) ([]httpapi.AdoptedSi
 	}
 	for _, v := range orphans {
 		revoked := slices.ContainsFunc(req.Revoke, v.isCalled)
-		sites = append(sites, httpapi.AdoptedSite{Name: v.name(), Token: v.Token.ID, Scopes: v.Token.Scopes, Address: v.Address, Revoked: revoked})
+		sites = append(sites, httpapi.AdoptedSite{
+			Name:    v.name(),
+			Token:   v.Token.ID,
+			Scopes:  v.Token.Scopes,
+			Address: v.Address,
+			Revoked: revoked,
+		})
 	}
 	return sites, nil
 }
@@ -204,7 +211,13 @@ func (a Admin) recordOrphan(ctx context.Context, v visitor, plan httpapi.Adopted
 	}
 	getsGrant := v.Grant.Site != "" && a.Records.CheckGrantLevel() == nil
 	if !a.Sites.cfg.Raft.FSM().View().HasToken(v.Token.ID) {
-		record := httpapi.Token{ID: v.Token.ID, Scopes: v.Token.Scopes, Made: time.UnixMilli(v.Token.MadeMS), Expires: time.UnixMilli(v.Token.ExpiresMS), By: adoptedBy}
+		record := httpapi.Token{
+			ID:      v.Token.ID,
+			Scopes:  v.Token.Scopes,
+			Made:    time.UnixMilli(v.Token.MadeMS),
+			Expires: time.UnixMilli(v.Token.ExpiresMS),
+			By:      adoptedBy,
+		}
 		if getsGrant && v.Grant.Revision > 0 && len(record.Scopes) < access.MaxScopes {
 			// The site's rights have changed. A new grant withdraws the scopes that only the record has.
 			record.Scopes = append(slices.Clone(record.Scopes), httpapi.ScopeUnknown)

@@ -36,7 +36,8 @@ func (t *Tracker) announceLoop(ctx context.Context) {
 		st := t.cfg.Raft.Status()
 		view := t.cfg.Raft.FSM().View()
 		isListed := slices.ContainsFunc(view.Nodes, func(n fsm.Node) bool { return n.ID == t.cfg.Identity.Get().NodeID })
-		if isCurrent := st.LeaderID != "" && view.Table.Index >= table.Index; st.Role.InRaft() && isListed && (isCurrent || t.Announced() != nil) {
+		isCurrent := st.LeaderID != "" && view.Table.Index >= table.Index
+		if st.Role.InRaft() && isListed && (isCurrent || t.Announced() != nil) {
 			t.Announce(announcement(view.Nodes, t.cfg.Addresses.Of))
 		}
 		select {

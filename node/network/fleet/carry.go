@@ -132,7 +132,11 @@ func (u keyUsage) changesFor(approved map[string]bool) (newGrants []fsm.Grant, c
 			grants[g.Token] = g
 		}
 		if approved[d.NodeID] {
-			wanted[g.Token] = append(wanted[g.Token], fsm.Approval{Node: d.NodeID, Key: u.ring.Newest().String(), Signature: u.ring.Approve(d.NodeID, g.Site, g.Token)})
+			wanted[g.Token] = append(wanted[g.Token], fsm.Approval{
+				Node:      d.NodeID,
+				Key:       u.ring.Newest().String(),
+				Signature: u.ring.Approve(d.NodeID, g.Site, g.Token),
+			})
 		}
 	}
 	for _, token := range slices.Sorted(maps.Keys(grants)) {

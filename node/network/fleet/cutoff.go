@@ -59,7 +59,8 @@ func byRemovedKey(entries []entry, around Surroundings) cutOff {
 	}
 	return cutOff{sites, shared + " of the network key " + key + ", which was removed",
 		message.Format("put that network key back with %s on every member, and follow %s; or give each site a new invitation with %s",
-			message.RunOnMember("key add", message.Choice("FILE")), message.RunOnMember("key status"), message.RunOnMember("invite", message.Choice("NAME")).With("--replace"))}
+			message.RunOnMember("key add", message.Choice("FILE")), message.RunOnMember("key status"),
+			message.RunOnMember("invite", message.Choice("NAME")).With("--replace"))}
 }
 
 // missingKey returns the network key of the site's token if a member with the given network keys lacks it, or else "".
@@ -151,7 +152,8 @@ func (c cutOff) condition() spool.Condition {
 	if len(c.sites) == 1 {
 		count = "1 site is"
 	}
-	out := spool.Stuck(spool.CodeCutOff, fmt.Sprintf("%s cut off from the centre (%s): %s", count, strings.Join(names, ", "), c.shared), c.remedy)
+	out := spool.Stuck(spool.CodeCutOff, fmt.Sprintf("%s cut off from the centre (%s): %s",
+		count, strings.Join(names, ", "), c.shared), c.remedy)
 	out.Since = c.sites[len(c.sites)-1].Contact
 	return out
 }

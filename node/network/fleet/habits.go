@@ -22,7 +22,9 @@ func (e *entry) recordAbsence(contact time.Time) {
 		return
 	}
 	// Copies of the entry share the slice.
-	e.Absences = slices.DeleteFunc(slices.Clone(e.Absences), func(start int64) bool { return e.Contact.Sub(time.Unix(start, 0)) > absenceLifetime })
+	e.Absences = slices.DeleteFunc(slices.Clone(e.Absences), func(start int64) bool {
+		return e.Contact.Sub(time.Unix(start, 0)) > absenceLifetime
+	})
 	if contact.Sub(e.Contact) >= minAbsence {
 		e.Absences = append(e.Absences[max(0, len(e.Absences)+1-maxAbsences):], e.Contact.Unix())
 	}

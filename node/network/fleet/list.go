@@ -296,7 +296,8 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	if e.Report != nil {
 		reported = e.Report.Condition(e.Report.At)
 	}
-	return spool.Worst(token, around.lostTokens.revoked[e.Token], e.cloned(), e.formerDevice(around, spool.Worst(sharedToken, reported)), sharedToken,
+	return spool.Worst(token, around.lostTokens.revoked[e.Token], e.cloned(),
+		e.formerDevice(around, spool.Worst(sharedToken, reported)), sharedToken,
 		around.lostTokens.unrecorded[e.Token], around.lost[e.Token].condition(), clockCondition(s), silence, reported)
 }
 

@@ -43,7 +43,12 @@ func findLostRights(records []httpapi.SiteRecord, table fsm.Table, tokens []fsm.
 		}
 		g, isKnown := table.Grant(r.Token)
 		if !isKnown && isRecorded {
-			g = impliedGrant(r.TokenName, httpapi.Token{ID: record.ID, Scopes: record.Scopes, Made: time.UnixMilli(record.MadeMS), Expires: time.UnixMilli(record.ExpiresMS)})
+			g = impliedGrant(r.TokenName, httpapi.Token{
+				ID:      record.ID,
+				Scopes:  record.Scopes,
+				Made:    time.UnixMilli(record.MadeMS),
+				Expires: time.UnixMilli(record.ExpiresMS),
+			})
 			isKnown = true
 		}
 		if merged, parts := access.WithLostChanges(g, *r.TokenRights); isKnown && len(parts) > 0 {
@@ -130,7 +135,13 @@ func (l lostRights) decidedAt(now time.Time) time.Time {
 
 // describe returns the effect of an adoption.
 func (l lostRights) describe() httpapi.AdoptedRights {
-	return httpapi.AdoptedRights{Name: l.grant.Site, Token: l.grant.Token, Address: l.address, Before: httpapi.RightsOf(l.grant), After: httpapi.RightsOf(l.merged)}
+	return httpapi.AdoptedRights{
+		Name:    l.grant.Site,
+		Token:   l.grant.Token,
+		Address: l.address,
+		Before:  httpapi.RightsOf(l.grant),
+		After:   httpapi.RightsOf(l.merged),
+	}
 }
 
 // adoptRights stores the lost changes. The tokens of the lost history may have had any scope, so it limits them all.

@@ -101,7 +101,8 @@ func (h Holders) Select(patterns []string) ([]Holder, error) {
 				return nil, httpapi.Problemf(httpapi.ErrConflict, "the worker %s shares its invitation with all workers of %s; to end them all, use the name %[2]s",
 					pattern, holder.Name)
 			}
-			if byName && len(holder.Devices) > 1 && !strings.EqualFold(holder.Name, pattern) { // the caller may expect the other devices to keep working
+			// the caller may expect the other devices to keep working
+			if byName && len(holder.Devices) > 1 && !strings.EqualFold(holder.Name, pattern) {
 				return nil, httpapi.Problemf(httpapi.ErrConflict, "%s is one of %d machines of the site %s, whose tokens can be revoked only together; use the name %[3]s",
 					pattern, len(holder.Devices), holder.Name)
 			}
@@ -205,7 +206,9 @@ func (h Holders) Successor(holder Holder, r httpapi.SiteReplacement, now time.Ti
 		grant = impliedGrant(holder.Name, current)
 	}
 	// A token that was not made by invite may have further scopes, which an invitation never carries.
-	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool { return !strings.Contains(scope, ":") && scope != fsm.ScopeWork })
+	scopes := slices.DeleteFunc(slices.Clone(grant.Scopes), func(scope string) bool {
+		return !strings.Contains(scope, ":") && scope != fsm.ScopeWork
+	})
 	req := httpapi.TokenRequest{Site: holder.Name, Scopes: scopes, Subdirectories: grant.Subdirectories || r.Subdirectories}
 	for _, cluster := range r.Send {
 		req.Scopes = append(req.Scopes, "send:"+cluster)

@@ -129,11 +129,19 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 // impliedGrant returns the rights of a site whose token is older than grants. The record does not say whether an
 // operator chose the expiry, but any lifetime other than the default shows it.
 func impliedGrant(site string, t httpapi.Token) fsm.Grant {
-	return fsm.Grant{Token: t.ID, Site: site, Scopes: t.Scopes, ExpiresMS: t.Expires.UnixMilli(), HardLimit: t.Expires.Sub(t.Made) != defaultLifetime}
+	return fsm.Grant{
+		Token:     t.ID,
+		Site:      site,
+		Scopes:    t.Scopes,
+		ExpiresMS: t.Expires.UnixMilli(),
+		HardLimit: t.Expires.Sub(t.Made) != defaultLifetime,
+	}
 }
 
 // plan returns the effect of the change, and the changed grants.
-func (c rightsChange) plan(holders []*rightsHolder, table fsm.Table, now time.Time) (done httpapi.SitesChanged, grants []grantChange, err error) {
+func (c rightsChange) plan(
+	holders []*rightsHolder, table fsm.Table, now time.Time,
+) (done httpapi.SitesChanged, grants []grantChange, err error) {
 	if err := config.CheckWorkerModes(c.Options, table); err != nil {
 		return done, nil, message.Errorf("%w: %w", httpapi.ErrConflict, err)
 	}
@@ -196,7 +204,13 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 		return site, nil
 	}
 	skipped := func(cause error) httpapi.SiteChanged {
-		return httpapi.SiteChanged{Name: site.Name, Silent: site.Silent, Skipped: cause.Error(), Before: httpapi.RightsOf(live[0]), After: httpapi.RightsOf(live[0])}
+		return httpapi.SiteChanged{
+			Name:    site.Name,
+			Silent:  site.Silent,
+			Skipped: cause.Error(),
+			Before:  httpapi.RightsOf(live[0]),
+			After:   httpapi.RightsOf(live[0]),
+		}
 	}
 	for i, g := range live {
 		step, err := c.planGrant(g, byName, now)

@@ -36,7 +36,8 @@ func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
 	c = rightsChange{SiteChange: req, add: scopesOf(req.Send, req.Collect), remove: scopesOf(req.StopSend, req.StopCollect)}
 	on := fsm.InboxOptions(req.Options)
 	off := fsm.InboxOptions(req.StopOptions)
-	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect, on.Clusters(), off.Clusters(), fsm.SendOptions(req.SendOptions).Clusters())
+	clusters := slices.Concat(req.Send, req.Collect, req.StopSend, req.StopCollect,
+		on.Clusters(), off.Clusters(), fsm.SendOptions(req.SendOptions).Clusters())
 	switch {
 	case len(req.Sites) == 0:
 		return invalid("name at least one site")
@@ -103,7 +104,9 @@ func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step g
 	step.next = step.after
 	if hasLost {
 		step.next = access.WithParts(g, step.after, c.namedParts())
-		step.alsoWithdraws = slices.DeleteFunc(slices.Clone(c.remove), func(scope string) bool { return g.Allows(scope) || !lost.merged.Allows(scope) })
+		step.alsoWithdraws = slices.DeleteFunc(slices.Clone(c.remove), func(scope string) bool {
+			return g.Allows(scope) || !lost.merged.Allows(scope)
+		})
 	}
 	changesSite := !step.after.Equal(step.before)
 	changesGrant := !step.next.Equal(g)

@@ -121,7 +121,8 @@ func (t *Tracker) remove(ctx context.Context, network Collectors, name string, f
 	site := sites[i]
 	if !force && !site.Silent && !site.Revoked {
 		return message.Errorf("%w: site %s was in contact %v ago and would return; first run %s, or add --force if you have stopped it",
-			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second), message.RunOnMember("sites revoke", message.Site(site.Name)))
+			httpapi.ErrConflict, site.Name, time.Since(site.LastContact).Round(time.Second), message.RunOnMember("sites revoke",
+				message.Site(site.Name)))
 	}
 	return t.removeListed(ctx, network, site)
 }

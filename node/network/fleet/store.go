@@ -91,7 +91,13 @@ func (b *Book) Save(path, networkID string) error {
 	b.saving.Lock()
 	defer b.saving.Unlock()
 	records, _, _ := b.since(0)
-	raw, err := json.Marshal(file{Version: fileVersion, NetworkID: networkID, Sites: records, Bindings: b.bindings(), Awaited: b.stillAwaited()})
+	raw, err := json.Marshal(file{
+		Version:   fileVersion,
+		NetworkID: networkID,
+		Sites:     records,
+		Bindings:  b.bindings(),
+		Awaited:   b.stillAwaited(),
+	})
 	if err != nil {
 		return err
 	}

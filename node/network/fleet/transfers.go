@@ -18,7 +18,10 @@ func (b *Book) RecordTransfer(node string, sent, received time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e := b.entries[node]; e != nil {
-		b.mergeTransfersLocked(e, httpapi.SiteRecord{LastSent: sent.UTC().Truncate(time.Second), LastReceived: received.UTC().Truncate(time.Second)})
+		b.mergeTransfersLocked(e, httpapi.SiteRecord{
+			LastSent:     sent.UTC().Truncate(time.Second),
+			LastReceived: received.UTC().Truncate(time.Second),
+		})
 	}
 }
 

@@ -64,7 +64,13 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	if err != nil {
 		return SnapshotInfo{}, fmt.Errorf("read snapshot: %w", err)
 	}
-	info := SnapshotInfo{NetworkID: view.NetworkID, Index: view.Applied, Clusters: []SnapshotCluster{}, Nodes: []SnapshotNode{}, Tokens: []SnapshotToken{}}
+	info := SnapshotInfo{
+		NetworkID: view.NetworkID,
+		Index:     view.Applied,
+		Clusters:  []SnapshotCluster{},
+		Nodes:     []SnapshotNode{},
+		Tokens:    []SnapshotToken{},
+	}
 	names := collectorNames(view)
 	for _, name := range view.Table.Names() {
 		info.Clusters = append(info.Clusters, snapshotCluster(view.Table.Clusters[name], beats, names))
@@ -74,7 +80,12 @@ func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	}
 	for _, t := range view.Tokens {
 		t = view.Table.WithGrant(t, time.Now().Truncate(time.Second))
-		info.Tokens = append(info.Tokens, SnapshotToken{ID: t.ID, Scopes: t.Scopes, Expires: time.UnixMilli(t.ExpiresMS).UTC(), Revoked: t.Revoked})
+		info.Tokens = append(info.Tokens, SnapshotToken{
+			ID:      t.ID,
+			Scopes:  t.Scopes,
+			Expires: time.UnixMilli(t.ExpiresMS).UTC(),
+			Revoked: t.Revoked,
+		})
 	}
 	return info, nil
 }

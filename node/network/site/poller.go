@@ -52,7 +52,9 @@ func (p *Poller) ServerKeys() []string {
 
 // Poll waits for a table that differs from current, for at most wait. It returns nil and no error if
 // there is none, or if the poll must be repeated in its older form. networkID is empty until the node has a network.
-func (p *Poller) Poll(ctx context.Context, c *httpapi.Client, networkID string, current fsm.Table, wait time.Duration) (*httpapi.Clusters, error) {
+func (p *Poller) Poll(
+	ctx context.Context, c *httpapi.Client, networkID string, current fsm.Table, wait time.Duration,
+) (*httpapi.Clusters, error) {
 	if wait == 0 { // this may be the first poll of a different server
 		p.tag = ""
 	}

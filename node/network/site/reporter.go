@@ -254,7 +254,8 @@ func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 // sameNode compares the site's name and version, and its means of contact with the members.
 func sameNode(a, b httpapi.SiteReport) bool {
 	sameIdentity := a.Name == b.Name && a.Version == b.Version && a.Windows == b.Windows
-	sameTokens := a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) && slices.Equal(a.UnlistedRevocations, b.UnlistedRevocations)
+	sameRevocations := slices.Equal(a.UnlistedRevocations, b.UnlistedRevocations)
+	sameTokens := a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) && sameRevocations
 	return sameIdentity && sameTokens && reflect.DeepEqual(a.Reach, b.Reach)
 }
 
@@ -268,7 +269,8 @@ func sameManagement(a, b httpapi.SiteReport) bool {
 // sameActivity compares the states of the site, its queues and its spools.
 func sameActivity(a, b httpapi.SiteReport, elapsed time.Duration) bool {
 	sameSpool := func(x, y httpapi.SiteSpool) bool {
-		sameFiles := sameState(x.SiteState, y.SiteState, elapsed) && sameProgress(x.SiteAccount, y.SiteAccount) && sameWork(x.Work, y.Work, elapsed)
+		sameCounts := sameProgress(x.SiteAccount, y.SiteAccount) && sameWork(x.Work, y.Work, elapsed)
+		sameFiles := sameState(x.SiteState, y.SiteState, elapsed) && sameCounts
 		return x.Name == y.Name && x.Kind == y.Kind && sameFiles && slices.Equal(x.Clusters, y.Clusters)
 	}
 	return sameState(a.SiteState, b.SiteState, elapsed) && slices.Equal(a.Sends, b.Sends) && slices.EqualFunc(a.Spools, b.Spools, sameSpool)
@@ -398,7 +400,13 @@ func retainedFilesLinger(s httpapi.Spool) bool {
 }
 
 func stateOf(c spool.Condition) httpapi.SiteState {
-	s := httpapi.SiteState{Status: string(cmp.Or(c.Status, spool.StatusOK)), Reason: c.Reason, Remedy: c.Remedy, Code: c.Code, Detail: c.Detail}
+	s := httpapi.SiteState{
+		Status: string(cmp.Or(c.Status, spool.StatusOK)),
+		Reason: c.Reason,
+		Remedy: c.Remedy,
+		Code:   c.Code,
+		Detail: c.Detail,
+	}
 	if !c.Since.IsZero() {
 		s.SinceS = int64(time.Since(c.Since).Seconds())
 	}

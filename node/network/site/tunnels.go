@@ -63,7 +63,13 @@ func NewTunnels(cfg TunnelsConfig) *Tunnels {
 		selector = cfg.Roster
 	}
 	if cfg.Node.Kind() == config.KindClient {
-		t.dialer = &tunnel.Dialer{Servers: settings.Servers, Selector: selector, Access: cfg.Outgoing, Always: settings.Tunnel, Outage: cfg.Network.Outage}
+		t.dialer = &tunnel.Dialer{
+			Servers:  settings.Servers,
+			Selector: selector,
+			Access:   cfg.Outgoing,
+			Always:   settings.Tunnel,
+			Outage:   cfg.Network.Outage,
+		}
 	}
 	if settings.Tunnel {
 		t.site = tunnel.NewSite(tunnel.SiteConfig{

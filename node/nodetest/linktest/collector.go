@@ -103,7 +103,9 @@ func (w unannounced) Write(p []byte) (int, error) {
 
 func (w unannounced) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-func startCollector(t *testing.T, cfg inbox.Config, wrap func(net.Listener) net.Listener, middleware func(http.Handler) http.Handler) *Collector {
+func startCollector(
+	t *testing.T, cfg inbox.Config, wrap func(net.Listener) net.Listener, middleware func(http.Handler) http.Handler,
+) *Collector {
 	t.Helper()
 	c := newCollector(t)
 	c.Endpoint.Network = network

@@ -14,7 +14,9 @@ import (
 )
 
 // synTimeouts are the times for which Linux waits for the response to each of its attempts to connect.
-var synTimeouts = []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 32 * time.Second, 64 * time.Second}
+var synTimeouts = []time.Duration{
+	time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 32 * time.Second, 64 * time.Second,
+}
 
 // Dial implements [dial.Stack]. It takes one round trip. An address that is cut off, or that no host has, is silent.
 func (h *Host) Dial(ctx context.Context, address string, _ time.Duration) (net.Conn, error) {

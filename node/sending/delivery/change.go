@@ -200,7 +200,13 @@ func (u *Uploader) dropItems(ctx context.Context, from *outbox.Queue, items []ou
 // eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that entered it
 // before the given time, and resumes the queue. do returns the number of files it handled and the files
 // that stay.
-func (u *Uploader) eachWaiting(ctx context.Context, name string, before time.Time, s scope, do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error)) (Changed, error) {
+func (u *Uploader) eachWaiting(
+	ctx context.Context,
+	name string,
+	before time.Time,
+	s scope,
+	do func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error),
+) (Changed, error) {
 	h, err := u.find(name)
 	if err != nil {
 		return Changed{}, err

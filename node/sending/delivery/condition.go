@@ -75,7 +75,8 @@ func (d diagnosis) sending() spool.Condition {
 		if n := q.schedule.NumDelayed(); n > 1 {
 			files = strconv.Itoa(n) + " files"
 		}
-		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s", files, d.collector(), cmp.Or(f.reason, "disk error")), d.retryRemedy(f))
+		return spool.Waiting(spool.CodeRetrying, message.Format("%s will be retried at %s: %s",
+			files, d.collector(), cmp.Or(f.reason, "disk error")), d.retryRemedy(f))
 	}
 	return healthy
 }

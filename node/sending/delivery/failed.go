@@ -129,7 +129,9 @@ func (ff *FailedFiles) change(ctx context.Context, match func(FailedFile) bool, 
 	})
 }
 
-func (ff *FailedFiles) changeBatch(ctx context.Context, at *jobsAt, b *jobBatch, match func(FailedFile) bool, apply failedChange) (int, error) {
+func (ff *FailedFiles) changeBatch(
+	ctx context.Context, at *jobsAt, b *jobBatch, match func(FailedFile) bool, apply failedChange,
+) (int, error) {
 	release, busyErr := b.reserve(false)
 	if busyErr == nil {
 		defer release()
@@ -258,7 +260,8 @@ func isGone(state spool.ProcessingState) bool {
 
 // mustActThere returns the error for a change that needs a collector which has failed.
 func mustActThere(at *jobsAt, command string) error {
-	return message.Errorf("%w: %s; use %s", ErrNotChanged, at.problem(), message.RunAtCollector(at.collector.id, command, message.Choice("ID")))
+	return message.Errorf("%w: %s; use %s",
+		ErrNotChanged, at.problem(), message.RunAtCollector(at.collector.id, command, message.Choice("ID")))
 }
 
 func failedFile(at *jobsAt, it outbox.Item, why explanation) FailedFile {

@@ -155,7 +155,9 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 
 // move is [outbox.Queue.Move], and records each file that has left. The history needs a file's former id to end
 // its deliveries from that queue. The file of a trial is still a dead letter in the history.
-func (r *recorder) move(ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string) (moved, left []outbox.Item, err error) {
+func (r *recorder) move(
+	ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string,
+) (moved, left []outbox.Item, err error) {
 	recorded := withoutTrials(items)
 	moved, left, err = from.Move(ctx, items, to)
 	gone := without(recorded, left)
@@ -177,7 +179,9 @@ func (r *recorder) move(ctx context.Context, from, to *outbox.Queue, items []out
 }
 
 // reroute is [outbox.Outbox.Reroute] for an operator, and records a move to the first recipient of each file.
-func (r *recorder) reroute(ctx context.Context, o *outbox.Outbox, from *outbox.Queue, items []outbox.Item, admit func(intake.File) intake.File) (int, []outbox.Item, error) {
+func (r *recorder) reroute(
+	ctx context.Context, o *outbox.Outbox, from *outbox.Queue, items []outbox.Item, admit func(intake.File) intake.File,
+) (int, []outbox.Item, error) {
 	to := make(map[string]string, len(items)) // by name
 	n, left, err := o.Reroute(ctx, from, items, func(f intake.File) intake.File {
 		routed := admit(f)

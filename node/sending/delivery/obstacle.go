@@ -151,7 +151,9 @@ func (r *request) recordTrials() {
 		return
 	}
 	selects := func(e outbox.DeadEntry) bool { return passed[e.Queue] != nil }
-	n, err := r.to.uploader.Retry(r.env.ctx, selects, func(d outbox.Dead) bool { return passed[d.Queue][d.Reason.Obstacle] && d.AwaitsRepair() })
+	n, err := r.to.uploader.Retry(r.env.ctx, selects, func(d outbox.Dead) bool {
+		return passed[d.Queue][d.Reason.Obstacle] && d.AwaitsRepair()
+	})
 	r.env.cfg.Logger.Info("an unwritable directory was repaired; retrying its dead letters", "collector", r.to.id, "further_files", n)
 	if err != nil && !r.env.stopped(err) { // the remaining dead letters get another trial
 		r.env.logRetryFailure(r.to.id, err)

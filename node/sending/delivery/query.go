@@ -230,7 +230,9 @@ func (h *holder) neighbors() (files []*retainedFile) {
 
 // applyResponse records the response to a query and schedules the next query. It returns the new states, and the files
 // that the caller must remove.
-func (h *holder) applyResponse(qu *query, states []spool.Processing, err error, now time.Time) (changes []stateChange, finished []*retainedFile) {
+func (h *holder) applyResponse(
+	qu *query, states []spool.Processing, err error, now time.Time,
+) (changes []stateChange, finished []*retainedFile) {
 	receiptsForgotten := h.query != qu
 	if receiptsForgotten || (h.env.ctx.Err() != nil && err != nil) {
 		return nil, nil

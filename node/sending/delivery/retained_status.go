@@ -229,5 +229,6 @@ func (d diagnosis) full() spool.Condition {
 func FailedRemedy(fsm.CollectorID) message.Text {
 	id := message.Choice("ID")
 	return message.Format("run %s; %s processes a file again, and %s discards it",
-		message.Run("dead ls").With("--workers"), message.Run("dead retry", id).With("--workers"), message.Run("dead rm", id).With("--workers").With("--yes"))
+		message.Run("dead ls").With("--workers"), message.Run("dead retry", id).With("--workers"),
+		message.Run("dead rm", id).With("--workers").With("--yes"))
 }

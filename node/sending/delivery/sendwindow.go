@@ -83,7 +83,8 @@ func (p *sendPeriod) condition(cfg *Config) spool.Condition {
 	if cfg.HasCentralWindow {
 		remedy = message.Format("to send earlier, change send_window (%s) with %s on a member", cfg.SendWindow.String(), message.Run("sites set").Mention())
 	}
-	c := spool.Waiting(spool.CodeSendWindow, fmt.Sprintf("outside the send window until %s", p.until.Format("Mon 2006-01-02 15:04 MST")), remedy)
+	c := spool.Waiting(spool.CodeSendWindow, fmt.Sprintf("outside the send window until %s",
+		p.until.Format("Mon 2006-01-02 15:04 MST")), remedy)
 	c.Since = p.since
 	return c
 }

@@ -117,7 +117,9 @@ func (s *standIns) forgetLocked(retired map[*queue]bool) {
 
 // takeDue removes files that are due for the same stand-in from the schedule: small files, or one
 // large file. It returns none while a request to a stand-in is in flight.
-func (s *standIns) takeDue(cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time) (standIn fsm.CollectorID, due []*file) {
+func (s *standIns) takeDue(
+	cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time,
+) (standIn fsm.CollectorID, due []*file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isBusy {

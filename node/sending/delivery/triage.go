@@ -183,7 +183,8 @@ func (t *triage) unreadable(f *file, err error) {
 	case errors.Is(err, outbox.ErrDiffers):
 		f.setDiffering(err)
 		t.dead = append(t.dead, f)
-	case f.damage != nil && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, outbox.ErrChanged)): // an operator is still restoring the content
+	// an operator is still restoring the content
+	case f.damage != nil && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, outbox.ErrChanged)):
 		f.code = outbox.CodeCorrupt
 		f.reason = f.damage.Error()
 		t.dead = append(t.dead, f)

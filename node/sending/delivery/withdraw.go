@@ -257,7 +257,9 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 // discardInDoubt has files without a receipt deleted wherever they may be, and returns how many of them are running and which
 // have failed. After a restart, all files of a queue are such files until their receipts are recalled.
 // q is nil for an unassigned queue.
-func (w *withdrawer) discardInDoubt(ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt) (running int, failed map[spool.ID]bool) {
+func (w *withdrawer) discardInDoubt(
+	ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt,
+) (running int, failed map[spool.ID]bool) {
 	if q == nil {
 		return 0, nil
 	}

@@ -133,7 +133,9 @@ func (m *Monitor) Issues() []health.Issue {
 	}
 	save := message.Run("backup save", message.Choice("FILE")).AsRoot()
 	remedy := message.Format("run %s, and keep that file on another machine", save)
-	return []health.Issue{health.Subject{Kind: health.KindNode, Name: m.cfg.Name}.Issue("backup", spool.Waiting(spool.CodeBackup, reason, remedy))}
+	return []health.Issue{
+		health.Subject{Kind: health.KindNode, Name: m.cfg.Name}.Issue("backup", spool.Waiting(spool.CodeBackup, reason, remedy)),
+	}
 }
 
 // compare returns the kinds of state that differ from the latest backup, and its time. Without a backup of this network,

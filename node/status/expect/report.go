@@ -56,7 +56,8 @@ func (t *ruleTracker) report(v verdict, s scope, now time.Time) result {
 		c = t.missingCondition(v, s)
 	case len(v.unknown) > 0:
 		e.State = httpapi.ExpectUnknown
-		c = spool.Stuck(spool.CodeExpect, fmt.Sprintf("cannot tell whether a %s%s: %s", t.arrival(), fromList(v.unknown, v.senders), v.doubt.reason), v.doubt.remedy)
+		c = spool.Stuck(spool.CodeExpect, fmt.Sprintf("cannot tell whether a %s%s: %s",
+			t.arrival(), fromList(v.unknown, v.senders), v.doubt.reason), v.doubt.remedy)
 		if since := v.doubt.failingSince; !since.IsZero() && now.Sub(since) < failureGrace {
 			c.Status = spool.StatusWaiting
 		}

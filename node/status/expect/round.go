@@ -134,7 +134,9 @@ func (r *round) readInto(ctx context.Context, m query.Member, readers []*evaluat
 
 // read calls add, with mu held, for a member's records from the given time on. These include all records that the
 // rules select. It returns the gaps of that period.
-func (r *round) read(ctx context.Context, m query.Member, rules []*evaluation, since time.Time, add func(httpapi.Delivery)) (c coverage, failure string) {
+func (r *round) read(
+	ctx context.Context, m query.Member, rules []*evaluation, since time.Time, add func(httpapi.Delivery),
+) (c coverage, failure string) {
 	f := httpapi.HistoryFilter{Since: since, Until: r.now.Add(clockSlack), Cluster: rules[0].Cluster, Match: rules[0].Match}
 	for _, e := range rules {
 		if e.Cluster != f.Cluster {

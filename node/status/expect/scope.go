@@ -115,7 +115,8 @@ func (r rule) selects(site httpapi.Site, table fsm.Table) bool {
 // unmatchedNames returns the names without wildcards in from that no member or site has.
 func (r rule) unmatchedNames(net surroundings) (names []string) {
 	for i, name := range r.From {
-		if !net.hasMember(name) && !strings.ContainsAny(name, "*?[") && !slices.ContainsFunc(net.sites, func(s httpapi.Site) bool { return r.from[i].Matches(s.Name) }) {
+		hasName := func(s httpapi.Site) bool { return r.from[i].Matches(s.Name) }
+		if !net.hasMember(name) && !strings.ContainsAny(name, "*?[") && !slices.ContainsFunc(net.sites, hasName) {
 			names = append(names, name)
 		}
 	}

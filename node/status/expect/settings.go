@@ -36,12 +36,18 @@ func checksums(expect []config.Expectation, hooks []config.Webhook) httpapi.Shar
 	entries := map[string]string{}
 	for _, e := range expect {
 		entries[e.Name] = e.Options().After(e.Cluster)
-		rules = append(rules, fmt.Sprintf("%q %q %q %q %q %d", e.Name, e.Cluster, e.Match, slices.Sorted(slices.Values(e.From)), slices.Sorted(slices.Values(e.Window)), e.Every))
+		rules = append(rules, fmt.Sprintf("%q %q %q %q %q %d",
+			e.Name, e.Cluster, e.Match, slices.Sorted(slices.Values(e.From)), slices.Sorted(slices.Values(e.Window)), e.Every))
 	}
 	for _, w := range hooks {
 		webhooks = append(webhooks, fmt.Sprintf("%q %q %t %d", string(w.URL), w.Format, w.TextOnly, w.SilentAfter))
 	}
-	return httpapi.SharedSettings{Expect: checksum(rules, expectBytes), Notify: checksum(webhooks, notifyBytes), Webhooks: len(hooks), Expectations: entries}
+	return httpapi.SharedSettings{
+		Expect:       checksum(rules, expectBytes),
+		Notify:       checksum(webhooks, notifyBytes),
+		Webhooks:     len(hooks),
+		Expectations: entries,
+	}
 }
 
 func checksum(lines []string, length int) string {

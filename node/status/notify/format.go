@@ -48,7 +48,8 @@ func encode(req *http.Request, hook config.Webhook, m Message) ([]byte, error) {
 	req.Header.Set("User-Agent", "bucket-relay")
 	format := formatOf(hook, req.URL)
 	limit := maxTextBytes
-	if format == config.FormatDiscord || strings.HasSuffix(strings.TrimSuffix(req.URL.Path, "/"), "/slack") { // Discord's URL for Slack's format
+	// Discord's URL for Slack's format
+	if format == config.FormatDiscord || strings.HasSuffix(strings.TrimSuffix(req.URL.Path, "/"), "/slack") {
 		limit = discordChars - len(heading(m.Node)) - maxFrameBytes
 	}
 	s := newSummary(m.Node, m.Events, limit)

@@ -25,7 +25,8 @@ func newTransport(from *dial.Machine, setting string) http.RoundTripper {
 		}
 	}
 	connect := func(ctx context.Context, _, address string) (net.Conn, error) { return from.Plain(ctx, address) }
-	return &http.Transport{Proxy: choose, DialContext: connect, OnProxyConnectResponse: checkTunnel, DisableKeepAlives: true} // messages are rare
+	// messages are rare
+	return &http.Transport{Proxy: choose, DialContext: connect, OnProxyConnectResponse: checkTunnel, DisableKeepAlives: true}
 }
 
 // proxyOf returns the proxy through which a transport sends a request, or nil.

@@ -102,7 +102,9 @@ func matchesEitherName(pattern spool.Pattern, name, publishedAs string) bool {
 
 // sources fetches the first page of this node and of the others concurrently. Each source reports to
 // its element of nodes.
-func (h *History) sources(ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode) []deliverySource {
+func (h *History) sources(
+	ctx context.Context, others []network.Other, f httpapi.HistoryFilter, nodes []httpapi.HistoryNode,
+) []deliverySource {
 	memberLimit, siteLimit := pageLimits(others)
 	sources := make([]deliverySource, len(nodes))
 	var wg sync.WaitGroup
@@ -132,13 +134,14 @@ func (h *History) sources(ctx context.Context, others []network.Other, f httpapi
 				defer func() { <-slots }()
 				other.Client, _ = h.overview.cfg.SiteClient(other.NodeID) // without a client, Why applies
 			}
-			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
-				page, err := historyPage(ctx, c, &f, after, limit)
-				if err != nil || !isSite {
-					return page, err
-				}
-				return page, pages.admit(page)
-			})
+			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime),
+				other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
+					page, err := historyPage(ctx, c, &f, after, limit)
+					if err != nil || !isSite {
+						return page, err
+					}
+					return page, pages.admit(page)
+				})
 			other.Lost = other.Lost && resp.err != nil
 			if isSite {
 				attribute(&resp.value, other)
@@ -207,7 +210,9 @@ var errStopped = errors.New("the reader has stopped")
 
 // fromServer yields the deliveries that the first responding server lists for all nodes. It then sets
 // *nodes to those nodes, or to the servers that failed.
-func fromServer(ctx context.Context, servers []network.Other, f httpapi.HistoryFilter, nodes *[]httpapi.HistoryNode) iter.Seq[httpapi.Delivery] {
+func fromServer(
+	ctx context.Context, servers []network.Other, f httpapi.HistoryFilter, nodes *[]httpapi.HistoryNode,
+) iter.Seq[httpapi.Delivery] {
 	return func(yield func(httpapi.Delivery) bool) {
 		started := false
 		for _, server := range servers {

@@ -13,7 +13,11 @@ type deliverySource func() (d httpapi.Delivery, ok bool)
 
 // pagedSource returns the source of a node whose first page is given. fetch returns a later page, or why it
 // cannot. The source keeps *node up to date.
-func pagedSource(page httpapi.HistoryPage, node *httpapi.HistoryNode, fetch func(after string) (_ httpapi.HistoryPage, failure string)) deliverySource {
+func pagedSource(
+	page httpapi.HistoryPage,
+	node *httpapi.HistoryNode,
+	fetch func(after string) (_ httpapi.HistoryPage, failure string),
+) deliverySource {
 	*node = page.Node
 	return func() (d httpapi.Delivery, ok bool) {
 		for len(page.Deliveries) == 0 && page.Next != "" {

@@ -16,7 +16,9 @@ const maxUnnamedSites = 10
 
 // selectNodes returns the nodes that a member queries for a history, and an entry with a gap for each
 // site that it leaves out or does not know.
-func (h *History) selectNodes(ctx context.Context, others []network.Other, f httpapi.HistoryFilter) (queried []network.Other, omitted []httpapi.HistoryNode) {
+func (h *History) selectNodes(
+	ctx context.Context, others []network.Other, f httpapi.HistoryFilter,
+) (queried []network.Other, omitted []httpapi.HistoryNode) {
 	var collecting []network.Other
 	for _, other := range others {
 		isUnlisted := other.NodeID != "" && other.KnownBy != ""

@@ -40,16 +40,18 @@ func remoteMember(other network.Other) Member {
 		NodeID: other.NodeID,
 		Page: func(ctx context.Context, f httpapi.HistoryFilter, after string) (httpapi.HistoryPage, string) {
 			f, matches := withoutBraces(f)
-			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime), other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
-				return c.HistoryPage(ctx, f, after, httpapi.MaxHistoryPage)
-			})
+			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime),
+				other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
+					return c.HistoryPage(ctx, f, after, httpapi.MaxHistoryPage)
+				})
 			resp.value.Deliveries = slices.DeleteFunc(resp.value.Deliveries, func(d httpapi.Delivery) bool { return !matches(d) })
 			return resp.value, resp.memberFailure()
 		},
 		Settings: func(ctx context.Context) (*httpapi.SharedSettings, string) {
-			resp := queryOne(httpapi.WithResponseTime(ctx, queryTimeout), other, func(ctx context.Context, c *httpapi.Client) (httpapi.SharedSettings, error) {
-				return c.SharedSettings(ctx)
-			})
+			resp := queryOne(httpapi.WithResponseTime(ctx, queryTimeout),
+				other, func(ctx context.Context, c *httpapi.Client) (httpapi.SharedSettings, error) {
+					return c.SharedSettings(ctx)
+				})
 			if errors.Is(resp.err, httpapi.ErrNotFound) {
 				return nil, ""
 			}

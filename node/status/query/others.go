@@ -28,7 +28,9 @@ type response[T any] struct {
 
 // queryOthers queries the other nodes concurrently. If one response is enough, it queries them in turn
 // until one responds.
-func queryOthers[T any](ctx context.Context, n Network, query func(context.Context, *httpapi.Client) (T, error)) (responses []response[T], coversAll bool) {
+func queryOthers[T any](
+	ctx context.Context, n Network, query func(context.Context, *httpapi.Client) (T, error),
+) (responses []response[T], coversAll bool) {
 	others, oneIsEnough := n.Others()
 	responses = make([]response[T], len(others))
 	if oneIsEnough {

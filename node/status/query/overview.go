@@ -86,7 +86,12 @@ func (o *Overview) SpoolsOfAll(ctx context.Context) []httpapi.NodeSpools {
 			all = append(all, resp.value.Nodes...)
 			continue
 		}
-		all = append(all, httpapi.NodeSpools{Name: resp.Name, NodeID: resp.NodeID, Error: resp.failure(), Spools: append([]httpapi.Spool{}, resp.value.Spools...)})
+		all = append(all, httpapi.NodeSpools{
+			Name:   resp.Name,
+			NodeID: resp.NodeID,
+			Error:  resp.failure(),
+			Spools: append([]httpapi.Spool{}, resp.value.Spools...),
+		})
 	}
 	view := o.cfg.Viewer.View()
 	for _, n := range all[1:] {

@@ -58,7 +58,9 @@ const trailerGaps = "Relay-History-Gaps"
 const historyFlushInterval = 200 * time.Millisecond
 
 // serveHistory returns a handler that streams the result of deliveries, which is [History.Deliveries].
-func serveHistory(deliveries func(context.Context, httpapi.HistoryFilter) (iter.Seq[httpapi.Delivery], func() []httpapi.HistoryNode)) admin.Handler {
+func serveHistory(
+	deliveries func(context.Context, httpapi.HistoryFilter) (iter.Seq[httpapi.Delivery], func() []httpapi.HistoryNode),
+) admin.Handler {
 	return func(w http.ResponseWriter, r *admin.Request) error {
 		f, q, err := historyQuery(r, "site", "format")
 		if err != nil {

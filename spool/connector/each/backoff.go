@@ -178,7 +178,9 @@ func (l *backoffQueue) claimDue(s *store, now time.Time, clearEntry func(parent 
 
 // claimEntry starts the next attempt of the file in an entry of the open backoff directory. If another file with the same path has
 // an attempt, claimEntry postpones the file by a second and returns nil.
-func (l *backoffQueue) claimEntry(s *store, e disk.Entry, now time.Time, clearEntry func(parent disk.Dir, name string) error) (*input, error) {
+func (l *backoffQueue) claimEntry(
+	s *store, e disk.Entry, now time.Time, clearEntry func(parent disk.Dir, name string) error,
+) (*input, error) {
 	name, path, err := l.resolve(e, clearEntry)
 	if err != nil {
 		return nil, err

@@ -17,7 +17,9 @@ import (
 
 // Why records why a file became a dead letter. It is stored beside the file as JSON.
 type Why struct {
-	Code   string    `json:"code"`   // exit-65, exit-1, signal, timeout, output-open, unsafe-name, crash, input-changed, input-lost, output-lost or a Cause
+	// exit-65, exit-1, signal, timeout, output-open, unsafe-name, crash, input-changed, input-lost, output-lost or a
+	// Cause
+	Code   string    `json:"code"`
 	Reason string    `json:"reason"` // ends with the last line that the command printed
 	Tries  int       `json:"tries"`
 	At     time.Time `json:"at"` // UTC
@@ -111,7 +113,8 @@ func writeWhy(dead disk.Dir, id spool.ID, path string, why Why) error {
 
 // removeAttachments removes the reason and the output of a dead letter that no longer exists.
 func removeAttachments(dead disk.Dir, id spool.ID, name string) error {
-	return errors.Join(disk.RemoveIfExists(dead, attachmentName(id, reasonInfix, name)), disk.RemoveIfExists(dead, attachmentName(id, outputInfix, name)))
+	return errors.Join(disk.RemoveIfExists(dead, attachmentName(id, reasonInfix, name)),
+		disk.RemoveIfExists(dead, attachmentName(id, outputInfix, name)))
 }
 
 // DeadLetters gives access to the dead letters of an inbox. The zero value has no dead letters. It

@@ -154,7 +154,16 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	if err != nil {
 		return nil, err
 	}
-	r := &runner{cfg: cfg, ctx: ctx, kill: kill, store: s, processes: procs, moved: make(chan struct{}, 1), results: make(chan Result), reported: map[string]bool{}}
+	r := &runner{
+		cfg:       cfg,
+		ctx:       ctx,
+		kill:      kill,
+		store:     s,
+		processes: procs,
+		moved:     make(chan struct{}, 1),
+		results:   make(chan Result),
+		reported:  map[string]bool{},
+	}
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
 	r.status.reset()

@@ -49,7 +49,10 @@
 // of its remainder. Texts are quoted as in Go, and times are Unix times.
 //
 //	versions   <crc> bucket-relay fetch 1 "<source>"
-//	           <crc> <state> <missed> <size> <modified> "<name>" "<etag>" "<name in the outbox, if it differs>" [2 <confirmed> <absent> <shift>]
+//
+// <crc> <state> <missed> <size> <modified> "<name>" "<etag>" "<name in the outbox, if it differs>" [2 <confirmed>
+// <absent> <shift>]
+//
 //	seen       <crc> 1 <first listed> <hash of a version>
 //	manifest   <crc> bucket-relay manifest 1 "<source>"
 //	           <crc> <size> <modified> "<name>" "<etag>"

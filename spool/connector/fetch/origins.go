@@ -48,7 +48,8 @@ func (l *originLog) propose(r dueFile) {
 		l.err = l.open()
 	}
 	if l.err == nil {
-		l.line = connector.AppendLine(nil, fmt.Sprintf("%s %d %d %q %q %q", originVersion, time.Now().UnixMicro(), r.length, l.source, r.Name, r.as))
+		l.line = connector.AppendLine(nil, fmt.Sprintf("%s %d %d %q %q %q",
+			originVersion, time.Now().UnixMicro(), r.length, l.source, r.Name, r.as))
 		_, l.err = l.file.Write(l.line)
 	}
 }

@@ -50,7 +50,13 @@ func newFetcher(cfg Config) (*fetcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &fetcher{cfg: cfg, listing: &listing{}, stage: &stage{}, warned: map[string]bool{}, failures: failures{files: map[string]*failedFile{}}}
+	f := &fetcher{
+		cfg:      cfg,
+		listing:  &listing{},
+		stage:    &stage{},
+		warned:   map[string]bool{},
+		failures: failures{files: map[string]*failedFile{}},
+	}
 	f.selector.cfg = &f.cfg
 	f.selector.moveTo, err = cfg.moveToInSource()
 	if err != nil {

@@ -75,7 +75,8 @@ func (s selector) selects(name string) (bool, *waitReason) {
 	switch why := selection.JudgeName(name, isFinal).Reason; {
 	case selection.PatternReason(name, isFinal).Text != "":
 		return false, nil
-	case base != "" && selection.Hides(base): // a name without an extension, such as .profile or .keep, is no data unless a pattern spells out its dot
+	// a name without an extension, such as .profile or .keep, is no data unless a pattern spells out its dot
+	case base != "" && selection.Hides(base):
 		return strings.Contains(base[1:], ".") || !s.cfg.Match.Selects(dir+base[1:], ""), hiddenName
 	case why == intake.AwaitsDirRename:
 		return true, temporaryDir

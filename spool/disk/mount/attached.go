@@ -18,7 +18,9 @@ type Attached struct {
 func (a Attached) Holds(path string) bool { return isAtOrBelow(path, a.Point) }
 
 // shareTypes lists the types of shares, without a subtype such as ".sshfs".
-var shareTypes = []string{"9p", "afs", "autofs", "beegfs", "ceph", "cifs", "fuse", "fuseblk", "gpfs", "lustre", "nfs", "nfs4", "smb3", "vboxsf", "virtiofs"}
+var shareTypes = []string{
+	"9p", "afs", "autofs", "beegfs", "ceph", "cifs", "fuse", "fuseblk", "gpfs", "lustre", "nfs", "nfs4", "smb3", "vboxsf", "virtiofs",
+}
 
 // ListAttached returns all mounts except the machine's own: the root, and the local file systems directly below it,
 // such as /var. It accesses none of them. A system without a mount table has none.
@@ -41,5 +43,8 @@ func (t table) attached() (all []Attached) {
 // IsUnreachable reports whether an error comes from a failed disk, or from a share without its server.
 func IsUnreachable(err error) bool {
 	errno, _ := errors.AsType[syscall.Errno](err)
-	return slices.Contains([]syscall.Errno{syscall.ENOTCONN, syscall.ESTALE, syscall.EHOSTDOWN, syscall.EIO, syscall.ENODEV, syscall.ETIMEDOUT}, errno)
+	return slices.Contains(
+		[]syscall.Errno{syscall.ENOTCONN, syscall.ESTALE, syscall.EHOSTDOWN, syscall.EIO, syscall.ENODEV, syscall.ETIMEDOUT},
+		errno,
+	)
 }

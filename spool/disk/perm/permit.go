@@ -25,7 +25,8 @@ type Edit struct {
 func Permit(dir *os.File, name string, users []*userdb.User, r Rights) (Edit, error) {
 	return edit(dir, name, Access, func(a, _ ACL, info fs.FileInfo) (_ ACL, gained []*userdb.User) {
 		uid, gid := IDs(info)
-		if _, names := Identify(info); !info.IsDir() && names > 1 && !slices.ContainsFunc(users, func(u *userdb.User) bool { return u.UID == uid }) {
+		isOwner := func(u *userdb.User) bool { return u.UID == uid }
+		if _, names := Identify(info); !info.IsDir() && names > 1 && !slices.ContainsFunc(users, isOwner) {
 			return a, nil // a hard link may lead to a third user's private file
 		}
 		for _, u := range users {

@@ -21,7 +21,8 @@ func WithholdReadAll() error {
 	if !ReadsAll() {
 		return nil
 	}
-	_, _, errno := syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_LOWER, unix.CAP_DAC_READ_SEARCH, 0, 0, 0)
+	_, _, errno := syscall.AllThreadsSyscall6(unix.SYS_PRCTL, unix.PR_CAP_AMBIENT,
+		unix.PR_CAP_AMBIENT_LOWER, unix.CAP_DAC_READ_SEARCH, 0, 0, 0)
 	if errno != 0 {
 		return fmt.Errorf("lower the ambient capability: %w", errno)
 	}

@@ -86,7 +86,17 @@ type Bounds struct {
 }
 
 // DefaultBounds are the production limits.
-var DefaultBounds = Bounds{Checks: 8192, Chunk: 1024, Observe: 4096, Events: 16384, Reasons: 16384, Count: 16384, Dirs: 5000, Watched: 8000, Sorted: 256 << 10}
+var DefaultBounds = Bounds{
+	Checks:  8192,
+	Chunk:   1024,
+	Observe: 4096,
+	Events:  16384,
+	Reasons: 16384,
+	Count:   16384,
+	Dirs:    5000,
+	Watched: 8000,
+	Sorted:  256 << 10,
+}
 
 // Defaults returns the configuration with defaults in all unset fields.
 func (c Config) Defaults() Config {

@@ -237,7 +237,8 @@ func (f *Finder) checkHead(r *findState) (ready *File, wait time.Duration) {
 }
 
 // checkHeadReady is the part of checkHead that applies the readiness rule. A file that is open leaves
-// the line, unless it has just been renamed in. A file that cannot be read is ready: it then blocks its queue, where an operator can skip it.
+// the line, unless it has just been renamed in. A file that cannot be read is ready: it then blocks its queue, where an
+// operator can skip it.
 func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (ready *File, wait time.Duration) {
 	o := f.order
 	c := o.front[0]

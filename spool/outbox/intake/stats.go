@@ -119,7 +119,13 @@ type reasonRecords struct {
 }
 
 func newReasonRecords(max int) reasonRecords {
-	return reasonRecords{max: max, leftOut: map[Reason]Count{}, files: map[string]reasonRecord{}, extraNext: map[Reason]int{}, fallbacks: map[string]string{}}
+	return reasonRecords{
+		max:       max,
+		leftOut:   map[Reason]Count{},
+		files:     map[string]reasonRecord{},
+		extraNext: map[Reason]int{},
+		fallbacks: map[string]string{},
+	}
 }
 
 // put records why a name is not taken. inPass reports that the pass found the name.
@@ -278,7 +284,12 @@ func (rs *reasonRecords) setFallback(feature, text string) bool {
 func (rs *reasonRecords) stats(now time.Time) Stats {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	s := Stats{Unclaimed: rs.ahead, Waiting: map[Reason]Count{}, Rejected: map[Reason]Count{}, Fallbacks: slices.Sorted(maps.Values(rs.fallbacks))}
+	s := Stats{
+		Unclaimed: rs.ahead,
+		Waiting:   map[Reason]Count{},
+		Rejected:  map[Reason]Count{},
+		Fallbacks: slices.Sorted(maps.Values(rs.fallbacks)),
+	}
 	s.IsCounted = rs.isCounted
 	s.LeftOut = maps.Clone(rs.leftOut)
 	for name, n := range rs.files {

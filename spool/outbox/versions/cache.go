@@ -59,7 +59,9 @@ type Cache struct {
 // Open returns the cache in the directory .relay of an outbox, limited to maxBytes. A limit of 0 empties the cache
 // and keeps it empty. The cache is usable even after an error, which means that earlier versions may be lost.
 func Open(relay disk.Dir, maxBytes int64) (*Cache, error) {
-	c := &Cache{store: store{relay: relay, maxBytes: maxBytes, maxSlots: maxSlots, byDigest: map[spool.Digest]*version{}, evicted: map[Slot]time.Time{}}}
+	c := &Cache{
+		store: store{relay: relay, maxBytes: maxBytes, maxSlots: maxSlots, byDigest: map[spool.Digest]*version{}, evicted: map[Slot]time.Time{}},
+	}
 	err := c.store.load()
 	c.Trim()
 	return c, err

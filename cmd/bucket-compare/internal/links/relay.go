@@ -69,7 +69,8 @@ func (p relayPair) start(b *testbed) error {
 	if err := start(b.link.Centre, "centre", centreConfig); err != nil {
 		return err
 	}
-	if err := b.AwaitListener(b.link.Centre, wan.CentreAddress+":10100"); err != nil { // the collector, which starts once the network has formed
+	// the collector, which starts once the network has formed
+	if err := b.AwaitListener(b.link.Centre, wan.CentreAddress+":10100"); err != nil {
 		return err
 	}
 	if err := save("token", "token", "new", "--send", "c"); err != nil {

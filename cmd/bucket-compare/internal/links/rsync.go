@@ -52,7 +52,8 @@ func rsyncLoop(b *testbed) error {
 // --remove-source-files, which limits the number of files in flight.
 func rsyncOnce(b *testbed) error {
 	if b.copies {
-		return b.RunLogged("rsync", b.Command(b.link.Site, "rsync", "-az", harness.RsyncShell, outboxDir+"/", wan.CentreAddress+":"+b.Path(inboxDir)+"/"))
+		return b.RunLogged("rsync", b.Command(b.link.Site, "rsync", "-az", harness.RsyncShell,
+			outboxDir+"/", wan.CentreAddress+":"+b.Path(inboxDir)+"/"))
 	}
 	entries, err := os.ReadDir(b.Path(outboxDir))
 	if err != nil || len(entries) == 0 {

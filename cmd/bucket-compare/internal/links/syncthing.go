@@ -48,7 +48,13 @@ type syncthingDevice struct {
 
 // startSyncthing shares the outbox with the inbox. Only the site opens connections.
 func startSyncthing(b *testbed) error {
-	centre := &syncthingDevice{Name: "centre", Host: b.link.Centre, Folder: b.Path(inboxDir), FolderType: "receiveonly", PeerAddress: "dynamic"}
+	centre := &syncthingDevice{
+		Name:        "centre",
+		Host:        b.link.Centre,
+		Folder:      b.Path(inboxDir),
+		FolderType:  "receiveonly",
+		PeerAddress: "dynamic",
+	}
 	site := &syncthingDevice{
 		Name:        "site",
 		Host:        b.link.Site,
@@ -71,7 +77,8 @@ func startSyncthing(b *testbed) error {
 }
 
 func (d *syncthingDevice) generateID(b *testbed) error {
-	err := b.RunLogged(d.Name, b.Command(d.Host, "syncthing", "generate", "--no-default-folder", "--skip-port-probing", "--home", b.Path(d.Name)))
+	err := b.RunLogged(d.Name,
+		b.Command(d.Host, "syncthing", "generate", "--no-default-folder", "--skip-port-probing", "--home", b.Path(d.Name)))
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,12 @@ func selectTools(c *Comparison) []*tool {
 			start:    relayPair{program: c.Relay, retains: true, tunnel: true}.start,
 		},
 		{name: "baseline", title: "the baseline", programs: baseline, start: relayPair{program: c.baseline}.start},
-		{name: "baseline-tunnel", title: "the baseline, with a tunnel", programs: baseline, start: relayPair{program: c.baseline, tunnel: true}.start},
+		{
+			name:     "baseline-tunnel",
+			title:    "the baseline, with a tunnel",
+			programs: baseline,
+			start:    relayPair{program: c.baseline, tunnel: true}.start,
+		},
 		{name: "rsync", title: "`rsync -z` over ssh", programs: harness.Rsync, start: func(b *testbed) error { return startRsync(b, "") }},
 		{
 			name:     "rsync-open",

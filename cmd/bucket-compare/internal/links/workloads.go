@@ -54,7 +54,9 @@ func selectWorkloads(c *Comparison) []*workload {
 		readings := scaled(s.readings)
 		logs := scaled(s.logs)
 		size := scaled(s.largeBytes)
-		large := backlog("large", harness.FormatSize(int64(size)), s.profile, 1, func() []wan.File { return []wan.File{wan.Incompressible(1, size)} })
+		large := backlog("large", harness.FormatSize(int64(size)), s.profile, 1, func() []wan.File {
+			return []wan.File{wan.Incompressible(1, size)}
+		})
 		large.bare = s.profile.BareTime(int64(size))
 		all = append(all,
 			backlog("readings", count(readings, "reading"), s.profile, readings, func() []wan.File { return wan.Readings(1, readings) }),
@@ -62,7 +64,8 @@ func selectWorkloads(c *Comparison) []*workload {
 			large)
 	}
 	window := time.Duration(float64(c.window) * c.Scale)
-	all = append(all, trickle("second", time.Second, min(window, time.Minute)), trickle("minute", time.Minute, window), idle(window), stopped(scaled(1000), window))
+	all = append(all, trickle("second", time.Second, min(window, time.Minute)),
+		trickle("minute", time.Minute, window), idle(window), stopped(scaled(1000), window))
 	all = append(all,
 		newVersion("1 % of a price list's rows have changed", scaled(150_000), priceLists),
 		newVersion("50 rows of an SQLite database have changed", scaled(100_000), databases),

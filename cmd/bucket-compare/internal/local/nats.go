@@ -90,7 +90,11 @@ func consumeStream(ctx context.Context, js jetstream.JetStream, name string, rec
 	if err != nil {
 		return nil, err
 	}
-	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "carry", AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: inFlight})
+	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{
+		Durable:       "carry",
+		AckPolicy:     jetstream.AckExplicitPolicy,
+		MaxAckPending: inFlight,
+	})
 	if err != nil {
 		return nil, err
 	}

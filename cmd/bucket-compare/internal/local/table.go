@@ -77,7 +77,8 @@ func printNotes(w io.Writer, r report) {
 				1e3*relay.Latency.P50.Median, 1e3*relay.Latency.P99.Median, 1e3*row.Limit.Latency.P50.Median, 1e3*row.Limit.Latency.P99.Median)
 		case "queue":
 			fmt.Fprintf(w, "- With a backlog of %d files of 1 KiB at startup, the first file arrives after %.2f s and the rest at %.0f files/s. Peak memory is %.0f MiB for the sender and %.0f MiB for the receiver.\n",
-				row.Files, relay.First.Median, float64(row.Files)/relay.Seconds.Median, relay.Uploader.Memory.Median/(1<<20), relay.Collector.Memory.Median/(1<<20))
+				row.Files, relay.First.Median, float64(row.Files)/relay.Seconds.Median,
+				relay.Uploader.Memory.Median/(1<<20), relay.Collector.Memory.Median/(1<<20))
 		}
 	}
 }

@@ -26,7 +26,8 @@ const program = "bucket-relay"
 var unsaved = []string{
 	datadir.RaftDir, datadir.TableFile, // the snapshot replaces them
 	datadir.LockFile, datadir.TokenFile, datadir.LocalTokenFile, datadir.PausesFile, datadir.AbsentFile, // they belong to the lost process
-	datadir.LedgersFile, datadir.InboxesFile, datadir.DirectoriesFile, datadir.FormersFile, datadir.OutboxesFile, // they describe the lost disks
+	// they describe the lost disks
+	datadir.LedgersFile, datadir.InboxesFile, datadir.DirectoriesFile, datadir.FormersFile, datadir.OutboxesFile,
 	datadir.StraysFile,                     // it does too
 	datadir.PermitFile,                     // it would let a successor form a second network
 	datadir.BackupFile,                     // it describes the previous backup

@@ -141,7 +141,11 @@ func (a Archive) raftState(generation uint64) (entries []Entry, err error) {
 		if err != nil {
 			return err
 		}
-		e := Entry{Path: filepath.Join(a.DataDir, datadir.RaftDir, name), Kind: KindDirectory, Permissions: Permissions{Mode: 0o700, User: owner.User, Group: owner.Group}}
+		e := Entry{
+			Path:        filepath.Join(a.DataDir, datadir.RaftDir, name),
+			Kind:        KindDirectory,
+			Permissions: Permissions{Mode: 0o700, User: owner.User, Group: owner.Group},
+		}
 		if !d.IsDir() {
 			e.Kind = KindFile
 			e.Mode = 0o600

@@ -107,7 +107,12 @@ func withReader(p Permissions, reader Account) []ACLEntry {
 		owner := uint16(p.Mode >> 6 & 7)
 		group := uint16(p.Mode >> 3 & 7)
 		others := uint16(p.Mode & 7)
-		acl = []ACLEntry{{Tag: perm.OwningUser.Tag, Bits: owner}, {Tag: perm.OwningGroup.Tag, Bits: group}, {Tag: perm.Mask.Tag, Bits: group}, {Tag: perm.Others.Tag, Bits: others}}
+		acl = []ACLEntry{
+			{Tag: perm.OwningUser.Tag, Bits: owner},
+			{Tag: perm.OwningGroup.Tag, Bits: group},
+			{Tag: perm.Mask.Tag, Bits: group},
+			{Tag: perm.Others.Tag, Bits: others},
+		}
 	}
 	return append(acl, ACLEntry{Tag: perm.TagUser, Bits: uint16(perm.Read), Account: reader})
 }

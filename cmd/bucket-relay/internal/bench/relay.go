@@ -57,7 +57,8 @@ func newRelay(dir string, ordered bool, collectorSettings string) (*relay, error
 		inbox:    filepath.Join(dir, "inbox"),
 		consumed: filepath.Join(dir, "consumed"),
 	}
-	if err := errors.Join(os.Mkdir(r.source, 0o750), os.Mkdir(r.outbox, 0o750), os.Mkdir(r.inbox, 0o750), os.Mkdir(r.consumed, 0o750)); err != nil {
+	if err := errors.Join(os.Mkdir(r.source, 0o750), os.Mkdir(r.outbox, 0o750),
+		os.Mkdir(r.inbox, 0o750), os.Mkdir(r.consumed, 0o750)); err != nil {
 		return nil, err
 	}
 	for range nodeFiles {
@@ -74,7 +75,8 @@ func newRelay(dir string, ordered bool, collectorSettings string) (*relay, error
 	}
 	defer func() { _ = d.Close() }()
 	for name, text := range nodeFiles {
-		if err := disk.ReplaceFile(d, name, fmt.Appendf(nil, text, r.ports[0], r.ports[1], r.ports[2], ordered, collectorSettings), 0o640); err != nil {
+		if err := disk.ReplaceFile(d, name,
+			fmt.Appendf(nil, text, r.ports[0], r.ports[1], r.ports[2], ordered, collectorSettings), 0o640); err != nil {
 			return nil, err
 		}
 	}

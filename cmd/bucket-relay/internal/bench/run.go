@@ -51,7 +51,14 @@ func Run(ctx context.Context, cfg Config) (report Report, err error) {
 // measureAll performs all runs. Each run measures every workload that has not failed.
 func measureAll(ctx context.Context, cfg Config, dir string) (Report, error) {
 	started := time.Now()
-	report := Report{Version: cfg.Version, Started: started.UTC(), Runs: cfg.Runs, Key: cfg.Key, Machine: thisMachine(dir), Sources: sourcesText}
+	report := Report{
+		Version: cfg.Version,
+		Started: started.UTC(),
+		Runs:    cfg.Runs,
+		Key:     cfg.Key,
+		Machine: thisMachine(dir),
+		Sources: sourcesText,
+	}
 	report.Warnings = report.Machine.warnings()
 	for _, warning := range report.Warnings {
 		cfg.Progress("warning: " + warning)

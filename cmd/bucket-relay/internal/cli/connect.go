@@ -36,7 +36,9 @@ func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi
 // ConfiguredNodeCommand is like [NodeCommand], for a command that works on the running node of a configuration. The
 // command takes the node's address from the configuration, and its token from the configured data directory. --addr and
 // the variables for the address and the token take precedence.
-func ConfiguredNodeCommand(cmd *cobra.Command, load func() (config.Config, error), run func(context.Context, *Call, config.Config) error) *cobra.Command {
+func ConfiguredNodeCommand(
+	cmd *cobra.Command, load func() (config.Config, error), run func(context.Context, *Call, config.Config) error,
+) *cobra.Command {
 	addr := addNodeFlags(cmd)
 	return LocalCommand(cmd, func(ctx context.Context, c *Call) error {
 		cfg, err := load()

@@ -22,7 +22,9 @@ const probeTimeout = 2 * time.Second
 
 // connectToLocal returns a client for a node of this machine. It uses [FallbackAddr], and says so in notes, only if the
 // node there can be the local node. Otherwise a command for a stopped node would act on another node.
-func connectToLocal(ctx context.Context, cmd *cobra.Command, local credentials.LocalNode, find findAccess, notes io.Writer) (*httpapi.Client, error) {
+func connectToLocal(
+	ctx context.Context, cmd *cobra.Command, local credentials.LocalNode, find findAccess, notes io.Writer,
+) (*httpapi.Client, error) {
 	if !onlyFallbackAnswers(ctx, cmd, local.Address) {
 		return connectWith(find, cmd, local.Address)
 	}

@@ -17,7 +17,8 @@ func CommandLine(args ...string) string {
 	var words []string
 	if userdb.StartedBySudo() {
 		words = append(words, "sudo")
-		for _, name := range []string{AddrVar, credentials.TokenVar, "BUCKET_RELAY_DATA_DIR", "BUCKET_RELAY_CONFIG"} { // sudo does not inherit them
+		// sudo does not inherit them
+		for _, name := range []string{AddrVar, credentials.TokenVar, "BUCKET_RELAY_DATA_DIR", "BUCKET_RELAY_CONFIG"} {
 			if value := os.Getenv(name); value != "" {
 				words = append(words, name+"="+config.ShellWord(value))
 			}

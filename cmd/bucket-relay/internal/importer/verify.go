@@ -100,7 +100,8 @@ func generateNames(d *decision, texts []string) []string {
 	parts = append(append(parts, "b"), texts...)
 	var names []string
 	add := func(name string) {
-		if len(names) < maxGeneratedNames && !slices.Contains(names, name) && strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > maxLegacyRune }) < 0 {
+		isUnusable := func(r rune) bool { return r <= ' ' || r > maxLegacyRune }
+		if len(names) < maxGeneratedNames && !slices.Contains(names, name) && !strings.ContainsFunc(name, isUnusable) {
 			names = append(names, name)
 		}
 	}

@@ -17,7 +17,11 @@ var roleNeeds = []struct {
 	{"outbox", "--send can move files from here", []string{"outbox", "directory-flush", "writer-detection"}},
 	{"copy", "--copy can read files here", []string{"copy", "writer-detection"}},
 	{"archive", "--archive can keep sent files here", []string{"archive", "directory-flush"}},
-	{"inbox", "--collect can receive files here", []string{"file-system", "directory-flush", "open-file", "read-only-file", "names", "case-twins", "long-paths"}},
+	{
+		"inbox",
+		"--collect can receive files here",
+		[]string{"file-system", "directory-flush", "open-file", "read-only-file", "names", "case-twins", "long-paths"},
+	},
 	{"each-out", "each --out can put files here", []string{"safe-rename", "directory-flush"}},
 }
 

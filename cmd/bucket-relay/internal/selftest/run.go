@@ -75,7 +75,12 @@ var checks = []check{
 	{name: "copy", run: checkCopy, proves: "a file is copied, and stays in place"},
 	{name: "archive", run: checkArchive, proves: "a sent file reaches the archive"},
 	{name: "open-file", run: inInbox(checkOpenFile), proves: "an open file delays no other file, and gets its new version"},
-	{name: "read-only-file", run: inInbox(checkReadOnlyFile), proves: "a read-only file gets its new version", notWine: "the read-only attribute"},
+	{
+		name:    "read-only-file",
+		run:     inInbox(checkReadOnlyFile),
+		proves:  "a read-only file gets its new version",
+		notWine: "the read-only attribute",
+	},
 	{name: "names", run: inInbox(checkNames), proves: "each difficult name is stored exactly, or rejected"},
 	{name: "case-twins", run: inInbox(checkCaseTwins), proves: "a name in another case replaces nothing"},
 	{name: "long-paths", run: inInbox(checkLongPath), proves: "a path of 400 characters works", notWine: "the limits of paths"},

@@ -132,7 +132,9 @@ func (p Plan) Preview() (Result, error) {
 // change translates the plan.
 func (p Plan) change() (c *Change, err error) {
 	text, _ := os.ReadFile(p.ConfigFile) // files reports an error
-	c = &Change{Installed: Installed{Config: config.Config{File: p.ConfigFile}, Owner: p.Owner, file: p.ConfigFile, text: string(text), isPlanned: true}}
+	c = &Change{
+		Installed: Installed{Config: config.Config{File: p.ConfigFile}, Owner: p.Owner, file: p.ConfigFile, text: string(text), isPlanned: true},
+	}
 	c.beforeFiles = p.requestReset
 	c.files, err = p.files()
 	if err != nil || p.Existing == Renew {
@@ -168,7 +170,12 @@ func (p Plan) change() (c *Change, err error) {
 		c.shared = append(c.shared, sharing{dir: s.Path, files: true, subdirectories: p.Local.Send.Subdirectories(s, p.Subdirectories)})
 	}
 	for _, s := range p.CollectDirs {
-		c.shared = append(c.shared, sharing{dir: s.Path, isInbox: true, isTree: p.Local.Collect.HasTree(s), subdirectories: p.Local.Collect.Subdirectories(s, p.Subdirectories)})
+		c.shared = append(c.shared, sharing{
+			dir:            s.Path,
+			isInbox:        true,
+			isTree:         p.Local.Collect.HasTree(s),
+			subdirectories: p.Local.Collect.Subdirectories(s, p.Subdirectories),
+		})
 	}
 	if p.Archive != "" {
 		c.dirs = append(c.dirs, namedArchive(p.Archive))
@@ -205,7 +212,8 @@ func (p Plan) files() (files []file, err error) {
 			return nil, err
 		case hasKeys && p.Owner != nil && p.PreviousOwner() == nil && p.LacksSettings(): // root has put it there, and the node could not read it
 			f.text = old
-		case hasKeys, strings.HasPrefix(old, f.text), !f.isSecret && p.hasWritten(old): // an earlier run wrote it, and the operator may have added to it
+		// an earlier run wrote it, and the operator may have added to it
+		case hasKeys, strings.HasPrefix(old, f.text), !f.isSecret && p.hasWritten(old):
 			continue
 		case old != "" && HasOnlyComments(old):
 			if !f.isSecret {

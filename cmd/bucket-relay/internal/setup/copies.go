@@ -83,7 +83,8 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 		err = errors.Join(c.keepManagedOutbox(s.Cluster), c.draft.Append(uploaders, append(entry, needsRecord())...))
 		c.recordEntry(s.Path, entry[2:])
 	} else if o.Subdirectories != o.HadSubdirectories {
-		err = c.set(config.OutboxSchema(), index, old.Copy, []edit.Setting{setting("subdirectories", strconv.FormatBool(o.Subdirectories))}, a.options)
+		err = c.set(config.OutboxSchema(), index, old.Copy,
+			[]edit.Setting{setting("subdirectories", strconv.FormatBool(o.Subdirectories))}, a.options)
 	} else {
 		err = c.setOptions(config.OutboxSchema(), index, old.Copy, a.options)
 	}

@@ -82,7 +82,9 @@ func (n Installed) LostRecord(dir string) (u config.Uploader, err error) {
 	if err != nil {
 		return u, err
 	}
-	i := slices.IndexFunc(n.Config.Uploaders, func(u config.Uploader) bool { return u.Copy != "" && config.Resolve(u.Copy) == config.Resolve(dir) })
+	i := slices.IndexFunc(n.Config.Uploaders, func(u config.Uploader) bool {
+		return u.Copy != "" && config.Resolve(u.Copy) == config.Resolve(dir)
+	})
 	if i < 0 {
 		return u, fmt.Errorf("%s is not a copied directory in %s", dir, n.Config.File)
 	}

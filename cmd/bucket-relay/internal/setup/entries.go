@@ -223,7 +223,8 @@ func inboxEntry(s Spool, address string, options []edit.Setting) []edit.Setting 
 
 // inboxes returns all inboxes of a configuration, including those that lack their right.
 func inboxes(c config.Config) []config.Collector {
-	return append(c.ListedCollectors(), slices.DeleteFunc(slices.Clone(c.Collectors), func(col config.Collector) bool { return !col.Managed })...)
+	return append(c.ListedCollectors(),
+		slices.DeleteFunc(slices.Clone(c.Collectors), func(col config.Collector) bool { return !col.Managed })...)
 }
 
 // addInbox moves the cluster's inbox if it has another path. A second inbox would split or repeat the files.

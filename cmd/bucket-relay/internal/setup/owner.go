@@ -69,7 +69,8 @@ func (p Plan) treeOwner() *userdb.User {
 		return nil
 	}
 	owner := perm.OwnerOf(p.SendDirs[0].Path)
-	if owner.UID == 0 || slices.ContainsFunc(slices.Concat(p.Outboxes(), p.Inboxes()), func(s Spool) bool { return perm.OwnerOf(s.Path).UID != owner.UID }) {
+	hasOtherOwner := func(s Spool) bool { return perm.OwnerOf(s.Path).UID != owner.UID }
+	if owner.UID == 0 || slices.ContainsFunc(slices.Concat(p.Outboxes(), p.Inboxes()), hasOtherOwner) {
 		return nil
 	}
 	return owner

@@ -115,12 +115,13 @@ func (in *installer) shareQueues(dir *os.File, s sharing) error {
 	errs := []error{list(relay)}
 	for _, name := range []string{relay + "/queues", relay + "/dead", relay + "/shared"} {
 		// The node creates its entries without write permission for the group class, which masks the inherited entry.
-		errs = append(errs, list(name), in.inherit(dir, name, user, true), walkVisible(filepath.Join(s.dir, name), false, func(entry string, isDir bool) error {
-			if !isDir {
-				return nil
-			}
-			return list(filepath.Join(name, entry))
-		}))
+		errs = append(errs, list(name),
+			in.inherit(dir, name, user, true), walkVisible(filepath.Join(s.dir, name), false, func(entry string, isDir bool) error {
+				if !isDir {
+					return nil
+				}
+				return list(filepath.Join(name, entry))
+			}))
 	}
 	return errors.Join(errs...)
 }

@@ -109,7 +109,13 @@ func (p Plan) DerivedAdvertise() string {
 		return cfg.Advertise
 	}
 	http, raft, gossip := p.memberListeners()
-	return config.DerivedAdvertise(config.Overrides{Name: &p.Name, HTTP: &http, Raft: &raft, Gossip: &gossip, Join: new(strings.Join(p.Seeds, ","))})
+	return config.DerivedAdvertise(config.Overrides{
+		Name:   &p.Name,
+		HTTP:   &http,
+		Raft:   &raft,
+		Gossip: &gossip,
+		Join:   new(strings.Join(p.Seeds, ",")),
+	})
 }
 
 // takeOverState gives the node's user the state that start has left as root or as another user. systemd would do

@@ -104,7 +104,13 @@ func (c *Change) closedWithdrawals() (all []withdrawal, needed []string) {
 		}
 		if perm.OwnerOf(dir).UID != c.Owner.UID {
 			isArchive := !s.files && !s.isInbox
-			all = append(all, withdrawal{dir: dir, user: c.Owner, dirsOnly: isArchive, mayList: s.files, except: []string{filepath.Join(dir, ".relay")}})
+			all = append(all, withdrawal{
+				dir:      dir,
+				user:     c.Owner,
+				dirsOnly: isArchive,
+				mayList:  s.files,
+				except:   []string{filepath.Join(dir, ".relay")},
+			})
 		}
 	}
 	return all, needed

@@ -176,7 +176,9 @@ func (t *Transport) target(id raft.ServerID, addr raft.ServerAddress) raft.Serve
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // AppendEntries implements raft.Transport.
-func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) AppendEntries(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	beat := isHeartbeat(args)
 	if !beat {
 		t.awaitResponsive(string(id), args.Term)
@@ -214,7 +216,13 @@ func isHeartbeat(a *raft.AppendEntriesRequest) bool {
 }
 
 // InstallSnapshot implements raft.Transport.
-func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID,
+	addr raft.ServerAddress,
+	args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
 	t.awaitResponsive(string(id), args.Term)
 	err := t.inner.InstallSnapshot(id, t.target(id, addr), args, resp, data)
 	t.contacts.record(string(id), err)

@@ -48,7 +48,9 @@ type voteRequest func() (raft.RequestVoteResponse, error)
 
 // RequestPreVote implements raft.WithPreVote. Once a quorum has granted the pre-vote, it asks these supporters for
 // their votes. The comment at the top of this file explains why that is safe.
-func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+func (t *Transport) RequestPreVote(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
+) error {
 	t.ballot.beginPreVote(args)
 	err := t.inner.RequestPreVote(id, t.target(id, addr), args, resp)
 	t.contacts.record(string(id), err)
@@ -73,7 +75,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, ar
 }
 
 // RequestVote implements raft.Transport.
-func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) (err error) {
+func (t *Transport) RequestVote(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) (err error) {
 	send := t.ballot.beginVote(args, string(id), t.newVoteRequest(id, addr, args))
 	defer t.ballot.endVote(args, string(id))
 	*resp, err = send()
@@ -97,7 +101,9 @@ func (t *Transport) newVoteRequest(id raft.ServerID, addr raft.ServerAddress, ar
 }
 
 // TimeoutNow implements raft.Transport.
-func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *Transport) TimeoutNow(
+	id raft.ServerID, addr raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
+) error {
 	err := t.inner.TimeoutNow(id, t.target(id, addr), args, resp)
 	local := t.raft.Load()
 	if err == nil && local != nil {

@@ -108,7 +108,8 @@ func FakeSFTPWith(t testing.TB, root string, options SFTPOptions) *Server {
 				channel = &inspectedChannel{Channel: channel, inspect: options.Packet}
 			}
 			handlers := sftp.Handlers{FileGet: files, FilePut: files, FileCmd: files, FileList: files}
-			_ = sftp.NewRequestServer(channel, handlers, sftp.WithStartDirectory(filepath.ToSlash(root))).Serve() // fails for every connection that a test breaks
+			// fails for every connection that a test breaks
+			_ = sftp.NewRequestServer(channel, handlers, sftp.WithStartDirectory(filepath.ToSlash(root))).Serve()
 		}
 	}
 	return keys.server(t, root, "acme", serve(t, func(c *net.TCPConn) { serveSSH(c, config, options.Session) }))

@@ -67,10 +67,11 @@ func newS3Server(t testing.TB, root, address string) *Server {
 func (s *Server) putObject(t testing.TB, name, content string) {
 	t.Helper()
 	sum := sha256.Sum256([]byte(content))
-	_, err := s.client(t).PutObject(t.Context(), "orders", "in/"+name, strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{
-		DisableContentSha256: true,
-		UserMetadata:         map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
-	})
+	_, err := s.client(t).PutObject(t.Context(), "orders", "in/"+name,
+		strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{
+			DisableContentSha256: true,
+			UserMetadata:         map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
+		})
 	must(t, err)
 }
 
@@ -82,7 +83,8 @@ func (s *Server) PutParts(t testing.TB, name string, parts ...string) {
 	must(t, err)
 	var done []minio.CompletePart
 	for i, content := range parts {
-		part, err := client.PutObjectPart(t.Context(), "orders", "in/"+name, id, i+1, strings.NewReader(content), int64(len(content)), minio.PutObjectPartOptions{DisableContentSha256: true})
+		part, err := client.PutObjectPart(t.Context(), "orders", "in/"+name, id, i+1,
+			strings.NewReader(content), int64(len(content)), minio.PutObjectPartOptions{DisableContentSha256: true})
 		must(t, err)
 		done = append(done, minio.CompletePart{PartNumber: i + 1, ETag: part.ETag})
 	}

@@ -127,7 +127,8 @@ func ProFTPDWith(t testing.TB, root, lines string) *Server {
 	users := mustWrite(t, keys.dir, "users", "acme:"+passwordHash+":0:0::"+root+":/bin/sh")
 	config := mustWrite(t, keys.dir, "proftpd.conf",
 		"LoadModule mod_sftp.c", "ServerType inetd", "DefaultAddress 127.0.0.1", "DefaultServer on", "UseIPv6 off", "UseReverseDNS off",
-		"ScoreboardFile "+filepath.Join(keys.dir, "scoreboard"), "DelayEngine off", "DelayTable none", "WtmpLog off", "TransferLog none", "SystemLog "+log,
+		"ScoreboardFile "+filepath.Join(keys.dir, "scoreboard"), "DelayEngine off",
+		"DelayTable none", "WtmpLog off", "TransferLog none", "SystemLog "+log,
 		"AuthOrder mod_auth_file.c", "AuthUserFile "+users, "RequireValidShell off", "UseFtpUsers off", "RootLogin on",
 		"SFTPEngine on", "SFTPLog "+log, "SFTPHostKey "+filepath.Join(keys.dir, "host"), "SFTPAuthorizedUserKeys file:"+authorized, lines)
 	return keys.server(t, root, "acme", serveProgram(t, log, path, "-c", config))

@@ -117,7 +117,8 @@ func (d *download) open(ctx context.Context, offset int64) (res *response, start
 		if offset > 0 {
 			header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 		}
-		res, err = d.checksumMode.send(ctx, d.client, request{op: getObject, key: d.prefix + d.version.Name, header: header}, checksumModeHeader, "ENABLED")
+		res, err = d.checksumMode.send(ctx, d.client,
+			request{op: getObject, key: d.prefix + d.version.Name, header: header}, checksumModeHeader, "ENABLED")
 		if err != nil {
 			return nil, 0, err
 		}

@@ -253,7 +253,8 @@ func classifyCode(code string) (_ remote.Cause, remedy string, isKnown bool) {
 		return remote.Damaged, remedyDamaged, true
 	case "NoSuchUpload":
 		return remote.Busy, "if this persists, check whether a lifecycle rule or another program aborts multipart uploads", true
-	case "RequestTimeout", "IncompleteBody", "SlowDown", "InternalError", "ServiceUnavailable", "KMS.ThrottlingException", "ThrottlingException", "KMS.KMSInternalException":
+	case "RequestTimeout", "IncompleteBody", "SlowDown", "InternalError", "ServiceUnavailable",
+		"KMS.ThrottlingException", "ThrottlingException", "KMS.KMSInternalException":
 		return remote.ServerError, remedyServer, true
 	case "InvalidStorageClass":
 		return remote.Unsupported, "correct --storage-class", true
@@ -277,7 +278,8 @@ func (e *responseError) classifyStatus() (_ remote.Cause, remedy string) {
 		return remote.Denied, "put the proxy's user and password in HTTP_PROXY, or add the store to NO_PROXY"
 	case status == http.StatusRequestEntityTooLarge:
 		return remote.Unsupported, "raise the size limit of the store or of the proxy in front of it; a request has up to 8 MiB, and more for files above 78 GiB"
-	case status >= 500 && status != http.StatusNotImplemented, status < 300, status == http.StatusTooManyRequests, status == http.StatusRequestTimeout:
+	case status >= 500 && status != http.StatusNotImplemented, status < 300,
+		status == http.StatusTooManyRequests, status == http.StatusRequestTimeout:
 		return remote.ServerError, remedyServer
 	case isRace(e):
 		return remote.Busy, remedyBusy

@@ -170,7 +170,13 @@ func (b *Bucket) complete(ctx context.Context, o object, u *upload) error {
 	}
 	// Some stores take the content type of the object from this request.
 	header := o.withCondition(http.Header{"Content-Type": {cmp.Or(b.client.headers["Content-Type"], o.metadata().Get("Content-Type"))}})
-	res, err := b.client.send(ctx, request{op: completeUpload, key: o.key, query: url.Values{"uploadId": {u.id}}, header: header, body: payloadOf(text)})
+	res, err := b.client.send(ctx, request{
+		op:     completeUpload,
+		key:    o.key,
+		query:  url.Values{"uploadId": {u.id}},
+		header: header,
+		body:   payloadOf(text),
+	})
 	if err != nil {
 		return err
 	}
@@ -200,7 +206,9 @@ func (b *Bucket) Abandon(ctx context.Context, p remote.Progress) (err error) {
 	default:
 		err = b.abortEmpty(ctx, b.prefix+p.Name)
 	}
-	if status := statusOf(err); remote.CauseOf(b.client.failure(err)) != remote.Denied && status != http.StatusNotImplemented && status != http.StatusMethodNotAllowed {
+	status := statusOf(err)
+	isUnsupported := status == http.StatusNotImplemented || status == http.StatusMethodNotAllowed
+	if remote.CauseOf(b.client.failure(err)) != remote.Denied && !isUnsupported {
 		return b.client.failure(err)
 	}
 	if p.Upload != "" { // otherwise the upload has no parts

@@ -30,7 +30,10 @@ type object struct {
 
 // metadata returns the headers of the request that starts to write the object.
 func (o object) metadata() http.Header {
-	return http.Header{"Content-Type": {cmp.Or(mime.TypeByExtension(path.Ext(o.key)), "application/octet-stream")}, fingerprintHeader: {o.fingerprint}}
+	return http.Header{
+		"Content-Type":    {cmp.Or(mime.TypeByExtension(path.Ext(o.key)), "application/octet-stream")},
+		fingerprintHeader: {o.fingerprint},
+	}
 }
 
 // withCondition adds the header for the request that makes the object visible.

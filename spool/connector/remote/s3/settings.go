@@ -102,7 +102,8 @@ func resolve(cfg Config) (s settings, err error) {
 	}
 	s.region = cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p.settings["region"])
 	s.caBundle = cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.settings["ca_bundle"])
-	s.prefersMD5 = choice([]string{"when_supported", "when_required"}, "AWS_REQUEST_CHECKSUM_CALCULATION", "request_checksum_calculation") == "when_required"
+	s.prefersMD5 = choice([]string{"when_supported", "when_required"},
+		"AWS_REQUEST_CHECKSUM_CALCULATION", "request_checksum_calculation") == "when_required"
 	s.endpoint = endpoint{
 		style:      choice([]string{"auto", "path", "virtual"}, "", "s3.addressing_style"),
 		dualStack:  isTrue("AWS_USE_DUALSTACK_ENDPOINT", "s3.use_dualstack_endpoint", "use_dualstack_endpoint"),
@@ -154,7 +155,8 @@ func (p profile) endpointURL(flag string) (string, error) {
 	if name != "" && services == nil {
 		return "", fmt.Errorf("the AWS profile %s refers to [services %s], which %s does not have: add that section, or give --endpoint", p.name, name, p.config.path)
 	}
-	return cmp.Or(services["s3.endpoint_url"], p.settings["s3.endpoint_url"], p.settings["s3api.endpoint_url"], p.settings["endpoint_url"]), nil
+	return cmp.Or(services["s3.endpoint_url"], p.settings["s3.endpoint_url"],
+		p.settings["s3api.endpoint_url"], p.settings["endpoint_url"]), nil
 }
 
 // services returns the section to which the profile refers for its endpoints.

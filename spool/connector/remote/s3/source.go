@@ -95,7 +95,9 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 }
 
 // listPage requests one page of a listing, and returns it with the objects that pass the filter.
-func (s *Source) listPage(ctx context.Context, query url.Values, filter *directoryFilter) (result listResult, entries []remote.Entry, err error) {
+func (s *Source) listPage(
+	ctx context.Context, query url.Values, filter *directoryFilter,
+) (result listResult, entries []remote.Entry, err error) {
 	res, err := s.client.send(ctx, request{op: listObjects, query: query})
 	if err != nil {
 		return result, nil, err

@@ -158,7 +158,11 @@ func (d remoteDir) makeParents(name string) (firstRefusal error) {
 		case e.presence != present:
 			firstRefusal = cmp.Or(firstRefusal, during("create the directory "+d.path(name[:i]), refusal))
 		case !e.IsDir():
-			return &remote.Failure{Cause: remote.Conflict, Reason: name[:i] + " on the server is not a directory", Remedy: "ask the partner to remove it"}
+			return &remote.Failure{
+				Cause:  remote.Conflict,
+				Reason: name[:i] + " on the server is not a directory",
+				Remedy: "ask the partner to remove it",
+			}
 		}
 	}
 	return firstRefusal

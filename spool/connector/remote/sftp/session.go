@@ -69,7 +69,10 @@ func (c *conn) startClient(session *ssh.Session, responses io.Reader, requests i
 	}
 	c.watchdog = newWatchdog(progressTimeout, func() { c.ping() }, c.abort)
 	c.Client, err = sftp.NewClientPipe(
-		&responseReader{Reader: responses, watchdog: c.watchdog}, &requestWriter{WriteCloser: requests, watchdog: c.watchdog}, sftp.UseConcurrentWrites(true))
+		&responseReader{Reader: responses, watchdog: c.watchdog}, &requestWriter{
+			WriteCloser: requests,
+			watchdog:    c.watchdog,
+		}, sftp.UseConcurrentWrites(true))
 	return err
 }
 

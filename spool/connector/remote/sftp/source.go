@@ -104,7 +104,8 @@ func (s *Source) withHandle(ctx context.Context, do func(remoteDir) error) error
 func (s *Source) with(ctx context.Context, do func(remoteDir) error) error {
 	return s.server.with(ctx, func(d remoteDir) error {
 		err := do(d)
-		if errors.Is(err, remote.ErrGone) || errors.Is(err, remote.ErrChanged) || errors.Is(err, remote.ErrDoubtful) || errors.Is(err, remote.ErrPartial) {
+		isOutdated := errors.Is(err, remote.ErrGone) || errors.Is(err, remote.ErrChanged)
+		if isOutdated || errors.Is(err, remote.ErrDoubtful) || errors.Is(err, remote.ErrPartial) {
 			return localError{err}
 		}
 		return err

@@ -11,7 +11,9 @@ import (
 
 // AdoptSites restores the snapshot, if there is one, while the sites still reject the member. They therefore never
 // get a table that lacks its collectors or its revocations. isWaiting says that the member has no network yet.
-func AdoptSites(ctx context.Context, member *httpapi.Client, req httpapi.SiteAdoption, snap []byte, isWaiting bool) (httpapi.AdoptedSites, error) {
+func AdoptSites(
+	ctx context.Context, member *httpapi.Client, req httpapi.SiteAdoption, snap []byte, isWaiting bool,
+) (httpapi.AdoptedSites, error) {
 	if snap != nil && isWaiting {
 		return formAndAdopt(ctx, member, req, snap)
 	}

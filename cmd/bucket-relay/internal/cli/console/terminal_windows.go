@@ -20,7 +20,8 @@ func Width(w io.Writer) (int, bool) {
 	}
 	var mode uint32
 	if windows.GetConsoleMode(windows.Handle(f.Fd()), &mode) == nil {
-		_ = windows.SetConsoleMode(windows.Handle(f.Fd()), mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) // a legacy console shows the sequences
+		// a legacy console shows the sequences
+		_ = windows.SetConsoleMode(windows.Handle(f.Fd()), mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING)
 	}
 	return int(info.Window.Right-info.Window.Left) + 1, true
 }

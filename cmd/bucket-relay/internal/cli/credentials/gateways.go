@@ -36,7 +36,9 @@ func findGateways(ctx context.Context, node *httpapi.Client, always bool) (gatew
 }
 
 // certify asks the node, or else its gateways, to certify a public key.
-func (g gateways) certify(ctx context.Context, node *httpapi.Client, a httpapi.Access, do func(context.Context, *httpapi.Client) error) (err error) {
+func (g gateways) certify(
+	ctx context.Context, node *httpapi.Client, a httpapi.Access, do func(context.Context, *httpapi.Client) error,
+) (err error) {
 	if len(g.servers) == 0 || g.servers[0] == node.Addr() {
 		return do(ctx, node)
 	}

@@ -26,7 +26,8 @@ import (
 // The variable that names a token file, and the remedy for a missing token.
 const (
 	TokenVar  = "BUCKET_RELAY_TOKEN_FILE"
-	TokenHint = "Run the command on a node's machine " + service.AsAdmin + " or as the node's user, or set " + TokenVar + " to a file that contains a token."
+	TokenHint = "Run the command on a node's machine " + service.AsAdmin +
+		" or as the node's user, or set " + TokenVar + " to a file that contains a token."
 )
 
 // Find returns a command's credentials for a network that has a network key: the token in the
@@ -57,7 +58,9 @@ func FindIn(dirs ...string) (httpapi.Access, error) {
 // collector on a client node, because that node could then impersonate the token's holder. It
 // presents a certificate instead, which a member issues for the token.
 // It uses siteToken if it finds no other token. If alwaysTunnel is set, all connections pass through a gateway.
-func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster, siteToken string, alwaysTunnel bool) (httpapi.Access, error) {
+func ForCollectors(
+	ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster, siteToken string, alwaysTunnel bool,
+) (httpapi.Access, error) {
 	text, identity, err := findIdentity(dataDirs())
 	if err != nil {
 		return httpapi.Access{}, err
@@ -96,7 +99,9 @@ func ForCollectors(ctx context.Context, member *httpapi.Client, proxy dial.Route
 }
 
 // obtainCertificate asks a member for a certificate for a token, and gives the certificate to the token's identity.
-func obtainCertificate(ctx context.Context, via gateways, node *httpapi.Client, a httpapi.Access, token string, identity *keyring.Identity) error {
+func obtainCertificate(
+	ctx context.Context, via gateways, node *httpapi.Client, a httpapi.Access, token string, identity *keyring.Identity,
+) error {
 	key := keyring.NewClientKey()
 	var issued keyring.Credentials
 	err := via.certify(ctx, node, a, func(ctx context.Context, member *httpapi.Client) error {

@@ -26,7 +26,8 @@ func copyProgress(a httpapi.Account) string {
 	}
 	text := fmt.Sprintf("%d of %s delivered", a.Delivered, countEntries(a.Files(), a))
 	if a.Directories > 0 {
-		text += fmt.Sprintf(" (%s and %s in all)", console.Count(a.Files()-a.Directories, "file", "files"), console.Count(a.Directories, "empty directory", "empty directories"))
+		text += fmt.Sprintf(" (%s and %s in all)",
+			console.Count(a.Files()-a.Directories, "file", "files"), console.Count(a.Directories, "empty directory", "empty directories"))
 	}
 	text += failures(a)
 	if sent, total := a.Bytes(); a.ToGo > 0 {

@@ -9,7 +9,9 @@ import (
 
 // InDisplayOrder returns the named inboxes last, sorted by name. The other spools keep their order.
 func InDisplayOrder(spools []httpapi.Spool) []httpapi.Spool {
-	return slices.SortedStableFunc(slices.Values(spools), func(a, b httpapi.Spool) int { return httpapi.CompareNames(a.CollectorName, b.CollectorName) })
+	return slices.SortedStableFunc(slices.Values(spools), func(a, b httpapi.Spool) int {
+		return httpapi.CompareNames(a.CollectorName, b.CollectorName)
+	})
 }
 
 // Oldest formats the age in seconds of the oldest of some files, or returns "-" if there is none.

@@ -51,7 +51,8 @@ Use 'bucket-relay sites revoke' for such a device.`,
 		if errors.Is(err, httpapi.ErrNotFound) && len(c.Args) == 0 {
 			err = fmt.Errorf("%w; this command needs members of version 0.6.0 or later that have a network key", err)
 		}
-		return cli.FailUnless(len(done.Rejected) == 0, cli.Show(c, done, err, func(w io.Writer, done httpapi.KeyCarried) { printCarried(c, w, done) }))
+		return cli.FailUnless(len(done.Rejected) == 0,
+			cli.Show(c, done, err, func(w io.Writer, done httpapi.KeyCarried) { printCarried(c, w, done) }))
 	})
 }
 

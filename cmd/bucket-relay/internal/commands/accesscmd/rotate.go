@@ -73,7 +73,8 @@ fails. It is safe to repeat the command.`,
 	}
 	flags := addRotationFlags(cmd, "remove the old network key even if it is still in use")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		return flags.change(ctx, c, func(s rotation.State) (rotation.Plan, error) { return s.PlanRemove(flags.yes) }, rotation.State.NextAfterRemoval)
+		return flags.change(ctx, c, func(s rotation.State) (rotation.Plan, error) { return s.PlanRemove(flags.yes) },
+			rotation.State.NextAfterRemoval)
 	})
 }
 
@@ -138,7 +139,12 @@ type keysChanged struct {
 }
 
 // change plans a change, makes it, and prints the result with the step that the function "next" chooses.
-func (f *rotationFlags) change(ctx context.Context, c *cli.Call, plan func(rotation.State) (rotation.Plan, error), next func(rotation.State) string) error {
+func (f *rotationFlags) change(
+	ctx context.Context,
+	c *cli.Call,
+	plan func(rotation.State) (rotation.Plan, error),
+	next func(rotation.State) string,
+) error {
 	node, err := f.open(ctx)
 	if err != nil {
 		return withSudoHint(err)
@@ -148,7 +154,14 @@ func (f *rotationFlags) change(ctx context.Context, c *cli.Call, plan func(rotat
 	if err != nil {
 		return err
 	}
-	out := keysChanged{KeyFile: node.Path, DryRun: f.dryRun, Added: []string{}, Removed: []string{}, Running: node.Running != nil, Lockout: p.Lockout}
+	out := keysChanged{
+		KeyFile: node.Path,
+		DryRun:  f.dryRun,
+		Added:   []string{},
+		Removed: []string{},
+		Running: node.Running != nil,
+		Lockout: p.Lockout,
+	}
 	show := func(w io.Writer, out keysChanged) { printKeysChanged(c, w, out) }
 	if p.Lockout != nil && !f.yes {
 		out.Refused = true

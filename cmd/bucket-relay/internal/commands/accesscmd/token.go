@@ -199,7 +199,9 @@ nodes keep in their data directories for local commands.`,
 			return err
 		}
 		sites, _ := c.Node.Sites(ctx) // an older member lists no sites
-		return cli.Show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) { printTokens(w, all, lookup.LoadCatalog(ctx, c.Node)) })
+		return cli.Show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) {
+			printTokens(w, all, lookup.LoadCatalog(ctx, c.Node))
+		})
 	})
 }
 

@@ -79,7 +79,9 @@ func loadMember(path string) (config.Config, error) {
 
 // loadWithAdvertise loads a configuration. If that is valid only with the flag --advertise, as in a container, it
 // uses host for the flag and reports needsFlag.
-func loadWithAdvertise(host string, flags config.Overrides, load func(config.Overrides) (config.Config, error)) (_ config.Config, needsFlag bool, _ error) {
+func loadWithAdvertise(
+	host string, flags config.Overrides, load func(config.Overrides) (config.Config, error),
+) (_ config.Config, needsFlag bool, _ error) {
 	cfg, err := load(flags)
 	if err == nil {
 		return cfg, false, nil
@@ -122,7 +124,8 @@ func save(ctx context.Context, c *cli.Call, cfg config.Config) error {
 		return nil
 	}
 	return c.Done("saved", name, fmt.Sprintf("%%s saved, %s: member %s with its table, %d files and directories, and %s\n%s",
-		console.Bytes(int64(len(raw))), archive.Name, len(archive.Entries), console.Count(len(archive.Units), "further unit", "further units"), secrecy))
+		console.Bytes(int64(len(raw))), archive.Name, len(archive.Entries),
+		console.Count(len(archive.Units), "further unit", "further units"), secrecy))
 }
 
 // checkOutput rejects an output from which the archive could reach others.

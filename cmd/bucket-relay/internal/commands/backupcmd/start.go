@@ -26,9 +26,10 @@ func (f *restoreFlags) finish(ctx context.Context, a backup.Archive, out *restor
 		return err
 	}
 	savedHost, _, _ := net.SplitHostPort(a.Raft) // an empty host is ignored
-	cfg, needsAdvertise, err := loadWithAdvertise(savedHost, config.Overrides{DataDir: &a.DataDir}, func(flags config.Overrides) (config.Config, error) {
-		return draft.Load(a.Config, os.Getenv, flags)
-	})
+	cfg, needsAdvertise, err := loadWithAdvertise(savedHost,
+		config.Overrides{DataDir: &a.DataDir}, func(flags config.Overrides) (config.Config, error) {
+			return draft.Load(a.Config, os.Getenv, flags)
+		})
 	if err != nil { // not wrapped, because the report of an invalid configuration says that nothing was done
 		return cli.WithExitCode(errors.New("the restored node cannot start on this machine until you correct its configuration:\n"+err.Error()), 2)
 	}

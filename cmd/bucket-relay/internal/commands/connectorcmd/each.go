@@ -113,7 +113,8 @@ func NewEach() *cobra.Command {
 	to.register(cmd)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
 	cli.CompleteFlag(cmd, "results", cli.Directories)
-	cli.CompleteFlag(cmd, "empty", cobra.FixedCompletions([]string{string(each.EmptyFail), string(each.EmptyDrop)}, cobra.ShellCompDirectiveNoFileComp))
+	cli.CompleteFlag(cmd,
+		"empty", cobra.FixedCompletions([]string{string(each.EmptyFail), string(each.EmptyDrop)}, cobra.ShellCompDirectiveNoFileComp))
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		cfg.Inbox = c.Args[0]

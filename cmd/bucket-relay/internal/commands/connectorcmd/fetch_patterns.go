@@ -21,7 +21,8 @@ func parsePatterns(flag string, texts []string, subdirectories bool) (patterns [
 			return nil, fmt.Errorf("--%s: %w", flag, err)
 		}
 		switch word := config.ShellWord(text); {
-		case strings.HasPrefix(text, "./"), flag == "match" && strings.HasPrefix(text, "/"): // an S3 key may begin with a slash, and need --exclude
+		// an S3 key may begin with a slash, and need --exclude
+		case strings.HasPrefix(text, "./"), flag == "match" && strings.HasPrefix(text, "/"):
 			return nil, fmt.Errorf("--%s %s matches nothing: give the path below the URL's directory, such as '*.csv' or 'eu/*.csv'", flag, word)
 		case flag != "match":
 		case text != trimmed:

@@ -113,7 +113,13 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 	for _, count := range []struct {
 		n    int
 		text string
-	}{{s.Skipped, "skipped"}, {s.Removed, removed}, {s.Kept, "kept on the server until delivery"}, {s.NotReady, "not ready"}, {s.Failed, "failed"}} {
+	}{
+		{s.Skipped, "skipped"},
+		{s.Removed, removed},
+		{s.Kept, "kept on the server until delivery"},
+		{s.NotReady, "not ready"},
+		{s.Failed, "failed"},
+	} {
 		if count.n > 0 {
 			parts = append(parts, fmt.Sprint(count.n, " ", count.text))
 		}

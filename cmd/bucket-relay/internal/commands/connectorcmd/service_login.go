@@ -34,7 +34,11 @@ func (s *serviceFlags) addCredentials(ctx context.Context, c *cli.Call, j job, p
 	if err != nil {
 		return cli.Usage(err)
 	}
-	for flag, source := range map[string]string{"identity": cfg.Identity, "passphrase-file": cfg.PassphraseFile, "password-file": cfg.PasswordFile} {
+	for flag, source := range map[string]string{
+		"identity":        cfg.Identity,
+		"passphrase-file": cfg.PassphraseFile,
+		"password-file":   cfg.PasswordFile,
+	} {
 		if source == "" {
 			continue
 		}

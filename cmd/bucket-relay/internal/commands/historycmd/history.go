@@ -75,7 +75,8 @@ func NewHistory() *cobra.Command {
 	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")
 	cmd.Flags().StringVar(&o.selected.Cluster, "cluster", "", "select deliveries to this cluster")
 	cmd.Flags().StringVar(&o.selected.To, "to", "", "select deliveries to this `node`, such as shop-4 or 'shop-*'")
-	cmd.Flags().StringVar(&o.selected.Outcome, "outcome", "", "select retained files by `outcome`: "+strings.Join(httpapi.OutcomeFilters(), ", "))
+	cmd.Flags().StringVar(&o.selected.Outcome, "outcome", "",
+		"select retained files by `outcome`: "+strings.Join(httpapi.OutcomeFilters(), ", "))
 	cli.CompleteFlag(cmd, "outcome", cobra.FixedCompletions(httpapi.OutcomeFilters(), cobra.ShellCompDirectiveNoFileComp))
 	o.wide = cli.WideFlag(cmd)
 	cmd.Flags().StringSliceVar(&o.selected.Sites, "site", nil, "also query the site with this `name` (repeatable)")

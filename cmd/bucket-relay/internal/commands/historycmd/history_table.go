@@ -66,7 +66,8 @@ func (t *historyTable) flush() error {
 	rows := t.pending
 	t.pending = nil
 	for _, r := range rows {
-		if _, err := fmt.Fprintf(t.w, "%-23s  %-*s  %-*s  %10s  %-64s  %s\n", r.at, t.sender, r.sender, t.collector, r.collector, r.size, r.sum, r.name); err != nil {
+		if _, err := fmt.Fprintf(t.w, "%-23s  %-*s  %-*s  %10s  %-64s  %s\n",
+			r.at, t.sender, r.sender, t.collector, r.collector, r.size, r.sum, r.name); err != nil {
 			return err
 		}
 	}

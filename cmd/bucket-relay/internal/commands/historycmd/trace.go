@@ -311,7 +311,8 @@ func describeStep(s httpapi.Step, wide bool) string {
 			return "was delivered to " + recipient + peer + ", which kept a newer version" + attemptsText(s)
 		}
 		if s.Repeated {
-			return "was confirmed by " + recipient + peer + ", which had already published it" + publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
+			return "was confirmed by " + recipient + peer + ", which had already published it" +
+				publishedAs(s) + earlierAttemptsText(s) + duplicateNote(s)
 		}
 		return "was delivered to " + recipient + peer + publishedAs(s) + savedText(s) + earlierAttemptsText(s) + duplicateNote(s)
 	case httpapi.StepReceived:
@@ -361,7 +362,8 @@ func describeStep(s httpapi.Step, wide bool) string {
 		if s.Retained {
 			return fmt.Sprintf("is retained in outbox %s, and will be sent again to check that %s still has it%s%s%s", s.Spool, queue, because(s.Reason), attemptsText(s), nextRetryText(s))
 		}
-		return fmt.Sprintf("is waiting in %s for %s%s%s%s%s", sourceText(s), recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
+		return fmt.Sprintf("is waiting in %s for %s%s%s%s%s",
+			sourceText(s), recipient, sinceText(s), because(cmp.Or(s.Reason, "queued for sending")), attemptsText(s), nextRetryText(s))
 	case httpapi.StepNotTaken:
 		return fmt.Sprintf("is in %s%s but is not queued%s", sourceText(s), sinceText(s), because(s.Reason))
 	case httpapi.StepUnread:

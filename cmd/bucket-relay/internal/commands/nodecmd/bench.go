@@ -84,7 +84,8 @@ func NewBench(version string) *cobra.Command {
 	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
 	o.cfg = bench.Config{Binary: self, Version: version}
 	cmd.Flags().StringVar(&o.cfg.Dir, "dir", "", "directory on the disk to measure (default: $TMPDIR)")
-	cmd.Flags().StringSliceVar(&o.names, "workload", []string{"small", "medium", "large", "latency", "queue"}, "comma-separated workloads to measure")
+	cmd.Flags().StringSliceVar(&o.names, "workload", []string{"small", "medium", "large", "latency", "queue"},
+		"comma-separated workloads to measure")
 	cmd.Flags().IntVar(&o.cfg.Runs, "runs", 3, "number of runs; --quick changes the default to 1")
 	cmd.Flags().Float64Var(&o.scale, "scale", 1, "multiply the number of files, or the size of the large file, by this factor")
 	cmd.Flags().Bool("drain", true, "no effect: the backlog is always drained")

@@ -170,7 +170,13 @@ func printDead(w io.Writer, list deadList, node string, filtered, wide bool, oth
 }
 
 func newDeadRetry() *cobra.Command {
-	d := deadChange{past: "retried", key: "retried", act: (*httpapi.Client).RetryDeadAll, actAtWorkers: (*httpapi.Client).RetryFailed, confirmed: true}
+	d := deadChange{
+		past:         "retried",
+		key:          "retried",
+		act:          (*httpapi.Client).RetryDeadAll,
+		actAtWorkers: (*httpapi.Client).RetryFailed,
+		confirmed:    true,
+	}
 	return d.command(&cobra.Command{
 		Use:   "retry ID… | --all",
 		Short: "Retry dead letters",
@@ -207,7 +213,12 @@ Without --yes, the command only reports how many files it would delete.`,
 		Example: `  sudo bucket-relay dead rm 6f1c….1 --yes
   sudo bucket-relay dead rm --all --code too-large --yes`,
 	}
-	d := deadChange{past: "removed permanently", key: "removed", act: (*httpapi.Client).RemoveDeadAll, actAtWorkers: (*httpapi.Client).RemoveFailed}
+	d := deadChange{
+		past:         "removed permanently",
+		key:          "removed",
+		act:          (*httpapi.Client).RemoveDeadAll,
+		actAtWorkers: (*httpapi.Client).RemoveFailed,
+	}
 	cmd.Flags().BoolVar(&d.confirmed, "yes", false, "confirm the deletion")
 	return d.command(cmd)
 }
@@ -337,7 +348,9 @@ func requireYes(ctx context.Context, c *cli.Call, lister deadLister, all bool, f
 }
 
 // run sends one request per filter and sums the responses.
-func (d *deadChange) run(ctx context.Context, c *httpapi.Client, filters []httpapi.DeadFilter, atWorkers bool) (httpapi.DeadChanged, error) {
+func (d *deadChange) run(
+	ctx context.Context, c *httpapi.Client, filters []httpapi.DeadFilter, atWorkers bool,
+) (httpapi.DeadChanged, error) {
 	done := httpapi.DeadChanged{IDs: []string{}, Errors: map[string]string{}}
 	for _, f := range filters {
 		got, err := d.request(ctx, c, f, atWorkers)

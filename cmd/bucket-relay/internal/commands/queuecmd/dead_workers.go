@@ -71,5 +71,6 @@ func mentionFailed(c *cli.Call, files int) string {
 	if files == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %s failed at workers, see %s", console.Count(files, "file has", "files have"), c.SuggestForNode("dead", "ls", "--workers"))
+	return fmt.Sprintf("; %s failed at workers, see %s",
+		console.Count(files, "file has", "files have"), c.SuggestForNode("dead", "ls", "--workers"))
 }

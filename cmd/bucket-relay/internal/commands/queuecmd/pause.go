@@ -218,7 +218,8 @@ func warnIfStillPaused(ctx context.Context, c *cli.Call, node, kind string, ids 
 	for _, q := range list.Queues {
 		names := map[string]string{httpapi.PauseOutbox: q.Spool, httpapi.PauseQueue: q.Queue, httpapi.PauseCollector: q.Collector}
 		if why := q.Condition(); why.Code == spool.CodePaused && slices.Contains(ids, names[kind]) {
-			fmt.Fprintln(c.Stderr, console.Printable(fmt.Sprintf("warning: queue %s is still %s; %s", httpapi.ShortName(q.Label()), why.Reason, why.Remedy)))
+			fmt.Fprintln(c.Stderr,
+				console.Printable(fmt.Sprintf("warning: queue %s is still %s; %s", httpapi.ShortName(q.Label()), why.Reason, why.Remedy)))
 			return
 		}
 	}
@@ -238,7 +239,8 @@ func possiblePauses(ctx context.Context, c *cli.Call, node string, known *httpap
 		list, _ := lookup.Queues(ctx, c.Node, node, "") // the command's own request reports a failure
 		queues = list.Queues
 		for _, q := range queues {
-			pauses = append(pauses, httpapi.Pause{Kind: httpapi.PauseQueue, Name: q.Queue}, httpapi.Pause{Kind: httpapi.PauseCollector, Name: q.Collector})
+			pauses = append(pauses, httpapi.Pause{Kind: httpapi.PauseQueue, Name: q.Queue},
+				httpapi.Pause{Kind: httpapi.PauseCollector, Name: q.Collector})
 		}
 	}
 	known.CollectorNames = known.WithNamesOf(queues)

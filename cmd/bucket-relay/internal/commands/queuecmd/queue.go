@@ -109,7 +109,8 @@ func printQueues(w io.Writer, list httpapi.QueueList, wide bool) {
 		if q.AtLeast {
 			files += "+"
 		}
-		t.Add(view.WithID(q.CollectorName, q.Queue, wide), q.Spool, files, view.Oldest(q.Files, q.OldestS), view.ConditionTextWithAge(q.Condition()))
+		t.Add(view.WithID(q.CollectorName, q.Queue, wide), q.Spool, files,
+			view.Oldest(q.Files, q.OldestS), view.ConditionTextWithAge(q.Condition()))
 		view.AddRemedy(t, q.Remedy)
 		view.AddRetained(t, q.Retained)
 	}

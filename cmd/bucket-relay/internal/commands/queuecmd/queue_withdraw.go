@@ -51,7 +51,8 @@ func (q *queueChange) withdraw(ctx context.Context, c *cli.Call, req httpapi.Wit
 		return explainMissingRoute(err, "--withdraw")
 	}
 	if req.DryRun && !isDryRun && done.Files() > 0 {
-		what := fmt.Sprintf("drop %s for cluster %s on %s", console.Count(done.Files(), "file", "files"), console.Printable(req.Cluster), lookup.QueueOwner(ctx, c.Node, q.node))
+		what := fmt.Sprintf("drop %s for cluster %s on %s",
+			console.Count(done.Files(), "file", "files"), console.Printable(req.Cluster), lookup.QueueOwner(ctx, c.Node, q.node))
 		if err := confirm(ctx, c, done.Files(), what); err != nil {
 			return err
 		}
@@ -94,6 +95,7 @@ func warnOfWithdrawal(c *cli.Call, done httpapi.Withdrawn) {
 			console.Count(done.Unclaimed, "file", "files"), c.Suggest("spools"))
 	}
 	if done.Failed > 0 {
-		fmt.Fprintf(c.Stderr, "this omits %s; see %s\n", console.Count(done.Failed, "failed file", "failed files"), c.SuggestForNode("dead", "ls", "--workers"))
+		fmt.Fprintf(c.Stderr, "this omits %s; see %s\n",
+			console.Count(done.Failed, "failed file", "failed files"), c.SuggestForNode("dead", "ls", "--workers"))
 	}
 }

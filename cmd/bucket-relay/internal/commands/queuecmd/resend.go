@@ -89,7 +89,9 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 	what := describeResend(recipient, found)
 	switch {
 	case found.Files == 0:
-		return cli.FailUnless(o.dryRun, cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintln(w, "no archived files are selected") }))
+		return cli.FailUnless(o.dryRun, cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) {
+			fmt.Fprintln(w, "no archived files are selected")
+		}))
 	case o.dryRun:
 		return cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintf(w, "this would %s\n", what) })
 	case o.yes:

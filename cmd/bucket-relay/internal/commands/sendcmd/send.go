@@ -191,7 +191,8 @@ func (s *sendProgress) add(expected, moved int64) {
 	s.moved += moved
 	share := min(max(float64(s.moved)/float64(max(s.expected, 1)), 0), 1)
 	s.line.Show(share, func() string {
-		text := fmt.Sprintf("%3.0f%%  %s of %s  %s/s", 100*share, console.Bytes(s.moved), console.Bytes(s.expected), console.Bytes(int64(s.rate())))
+		text := fmt.Sprintf("%3.0f%%  %s of %s  %s/s",
+			100*share, console.Bytes(s.moved), console.Bytes(s.expected), console.Bytes(int64(s.rate())))
 		if len(s.Args) > 1 {
 			text = fmt.Sprintf("%d/%d files  ", s.ended, len(s.Args)) + text
 		}
@@ -222,7 +223,8 @@ func (s *sendProgress) Reading(file string, upTo, size int64) {
 
 // Waits prints why an attempt failed and when the next one follows.
 func (s *sendProgress) Waits(file, collector string, err error, pause time.Duration) {
-	s.line.Above(s.Stderr, fmt.Sprintf("%s: %s: %s; retrying in %s", console.Printable(file), s.collectorName(collector), cli.Explain(err), pause.Round(10*time.Millisecond)))
+	s.line.Above(s.Stderr, fmt.Sprintf("%s: %s: %s; retrying in %s",
+		console.Printable(file), s.collectorName(collector), cli.Explain(err), pause.Round(10*time.Millisecond)))
 	if errors.Is(err, proxy.ErrDenied) && s.suggestTunnel.Swap(false) {
 		s.line.Above(s.Stderr, "If the proxy allows only the port in --addr, add --tunnel.")
 	}
@@ -280,5 +282,6 @@ func deliveryText(d send.Result, nameOf func(id string) string) string {
 		to = append(to, who)
 	}
 	slices.SortFunc(to, httpapi.CompareNames)
-	return fmt.Sprintf("%s -> %s  %s in %s", console.Printable(d.File), console.Printable(strings.Join(to, ", ")), console.Bytes(d.Size), console.Took(d.Took))
+	return fmt.Sprintf("%s -> %s  %s in %s",
+		console.Printable(d.File), console.Printable(strings.Join(to, ", ")), console.Bytes(d.Size), console.Took(d.Took))
 }

@@ -141,7 +141,14 @@ type changed struct {
 
 // apply asks about the consequences, if there are any, and makes the change. It calls prepare, which may be nil, between
 // the two.
-func (f *changeFlags) apply(ctx context.Context, c *cli.Call, change *setup.Change, update *launch.Update, consequences []string, prepare func() error) (changed, error) {
+func (f *changeFlags) apply(
+	ctx context.Context,
+	c *cli.Call,
+	change *setup.Change,
+	update *launch.Update,
+	consequences []string,
+	prepare func() error,
+) (changed, error) {
 	out := changed{
 		Config:    change.Config.File,
 		DryRun:    f.dryRun,

@@ -28,7 +28,8 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 	if u.Copy == "" {
 		printLine(w, "outbox", s.Path+": files that you put here are moved to "+f.destination(s.Cluster))
 	} else {
-		printLine(w, "copy", s.Path+": new and changed files are copied to "+f.destination(s.Cluster)+message.BySystem("", ", by default after a minute"))
+		printLine(w, "copy", s.Path+": new and changed files are copied to "+
+			f.destination(s.Cluster)+message.BySystem("", ", by default after a minute"))
 	}
 	if u.ListedArchive() != "" {
 		printLine(w, "", "delivered files are kept in "+u.Archive)

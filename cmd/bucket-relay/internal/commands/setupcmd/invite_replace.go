@@ -62,7 +62,9 @@ func (p replacementPreview) print(w io.Writer) {
 
 // inviteReplacement invites the next device of a site. inv has the clusters and directories from the flags,
 // and gets the site's current clusters in addition.
-func inviteReplacement(ctx context.Context, c *cli.Call, inv setup.Invitation, members []httpapi.Member, req httpapi.SiteReplacement) error {
+func inviteReplacement(
+	ctx context.Context, c *cli.Call, inv setup.Invitation, members []httpapi.Member, req httpapi.SiteReplacement,
+) error {
 	result, err := c.Node.ReplaceSite(ctx, inv.Name, req)
 	if err != nil {
 		return explainReplacement(ctx, c, inv.Name, cli.ExplainSendOptions(err, c.Node, req.SendOptions))

@@ -48,7 +48,12 @@ func (o *inviteFlags) inviteWorkers(ctx context.Context, c *cli.Call, valid time
 	}
 	inv.Token = token.Text
 	describeWorkInvitation(c, inv, token)
-	return cli.Show(c, invited{Invitation: inv.Text(), Name: inv.Name, Servers: inv.Servers, TokenID: token.ID, Expires: token.Expires}, nil, printInvited)
+	return cli.Show(
+		c,
+		invited{Invitation: inv.Text(), Name: inv.Name, Servers: inv.Servers, TokenID: token.ID, Expires: token.Expires},
+		nil,
+		printInvited,
+	)
 }
 
 // workInvitation returns the part of an invitation for workers that the flags decide.

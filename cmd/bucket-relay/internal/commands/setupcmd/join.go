@@ -186,7 +186,8 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 		unused = []string{"proxy", "no-tunnel", "renew", "unmanaged"}
 		reason = "applies only to a site, but the invitation is for a member"
 	case renew:
-		unused = append(unused, "force", "new-identity", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel", "send", "copy", "skip-existing", "collect", "subdirectories", "archive", "start", "unmanaged")
+		unused = append(unused, "force", "new-identity", "dir", "data-dir", "http", "advertise", "proxy", "no-tunnel",
+			"send", "copy", "skip-existing", "collect", "subdirectories", "archive", "start", "unmanaged")
 		reason = "cannot be combined with --renew, which keeps the configuration"
 	case !cmd.Flags().Changed("no-tunnel") && cmd.Flags().Changed("advertise"):
 		return errors.New("--advertise needs --no-tunnel, because a site with a tunnel has no address")

@@ -324,7 +324,9 @@ func (m *machine) explainOtherUser(p setup.Plan, paths []string) error {
 
 // loaderWarnings returns the warnings of a configuration, except that a new member may have no spools yet.
 func loaderWarnings(p setup.Plan, cfg config.Config) config.Problems {
-	return slices.DeleteFunc(slices.Concat(cfg.Warnings, cfg.SelectionWarnings()), func(w config.Problem) bool { return p.IsMember() && w.Line == 0 })
+	return slices.DeleteFunc(slices.Concat(cfg.Warnings, cfg.SelectionWarnings()), func(w config.Problem) bool {
+		return p.IsMember() && w.Line == 0
+	})
 }
 
 // warningsFor returns what 'check' would report.

@@ -83,7 +83,8 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 	steps = accessSteps(p)
 	switch {
 	case s == nil:
-		steps = append(steps, nextStep{"Start the node", startCommand(p, r)}, nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})
+		steps = append(steps, nextStep{"Start the node", startCommand(p, r)},
+			nextStep{"Check that it is ready", sudo + "bucket-relay status" + address})
 	case s.PID != 0:
 		steps = append(steps, nextStep{"Stop the node", fmt.Sprint(kill, s.PID)},
 			nextStep{"It does not start at boot. Start it again with", processCommand(p, r)})

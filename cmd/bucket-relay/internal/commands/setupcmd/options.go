@@ -70,7 +70,9 @@ func (f *spoolFlags) extractOptions(inv *setup.Invitation, resolve func(string) 
 }
 
 // cutOptions is extractOptions for the values of one flag.
-func (f *spoolFlags) cutOptions(flag string, values []string, schema config.Schema, resolve func(string) (string, error)) (setup.SpoolOptions, error) {
+func (f *spoolFlags) cutOptions(
+	flag string, values []string, schema config.Schema, resolve func(string) (string, error),
+) (setup.SpoolOptions, error) {
 	all := setup.SpoolOptions{}
 	for i, text := range values {
 		v, err := setup.ParseValue(flag, text, schema)

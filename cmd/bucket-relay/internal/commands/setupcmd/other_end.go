@@ -253,7 +253,10 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 		if base := change.Next.Managed.BaseDir; base != "" {
 			meanwhile = "; until then, the site has a directory for " + cluster + " in " + base
 		}
-		step := nextStep{"On a member, withdraw the site's right" + meanwhile, remoteCommand(change, "sites", "set", token.Holder, "--no-"+verb, cluster)}
+		step := nextStep{
+			"On a member, withdraw the site's right" + meanwhile,
+			remoteCommand(change, "sites", "set", token.Holder, "--no-"+verb, cluster),
+		}
 		if slices.Contains(steps, step) { // the cluster had several directories
 			return
 		}
@@ -289,7 +292,8 @@ func closingSteps(change *setup.Change, running []httpapi.Spool) (steps []nextSt
 	const queued = "Senders queue files for the closed inbox until you run"
 	for _, o := range change.Inboxes {
 		collector := o.Cluster + "@" + change.Config.Name
-		if i := slices.IndexFunc(running, func(s httpapi.Spool) bool { return s.Path == o.Path }); i >= 0 && isUsed[keyring.ScopeCollect+o.Cluster] {
+		i := slices.IndexFunc(running, func(s httpapi.Spool) bool { return s.Path == o.Path })
+		if i >= 0 && isUsed[keyring.ScopeCollect+o.Cluster] {
 			collector = running[i].Name
 		}
 		switch {

@@ -78,7 +78,9 @@ The exit code is 1 if a matching site had to be skipped.`,
 				return err
 			}
 		}
-		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) { printSitesChanged(c, w, change, r, sites.Sites) }); err != nil {
+		if err := cli.Show(c, result, nil, func(w io.Writer, r httpapi.SitesChanged) {
+			printSitesChanged(c, w, change, r, sites.Sites)
+		}); err != nil {
 			return err
 		}
 		if skipped := countSkipped(result); skipped > 0 {
@@ -175,7 +177,9 @@ func setSites(ctx context.Context, c *httpapi.Client, change httpapi.SiteChange)
 
 // applySiteChange asks for confirmation, and makes the change for the sites that it changed in the dry run. The
 // result also has the other sites of the dry run.
-func applySiteChange(ctx context.Context, c *cli.Call, asking *siteChange, change httpapi.SiteChange, plan httpapi.SitesChanged) (httpapi.SitesChanged, error) {
+func applySiteChange(
+	ctx context.Context, c *cli.Call, asking *siteChange, change httpapi.SiteChange, plan httpapi.SitesChanged,
+) (httpapi.SitesChanged, error) {
 	change.Sites = nil
 	change.DryRun = false
 	var others []httpapi.SiteChanged
@@ -356,7 +360,8 @@ func rightsDifferences(before, after httpapi.SiteRights) (parts []string) {
 	stopped := added(after.Collect, before.Collect)
 	list("no longer collects", stopped)
 	for _, option := range config.InboxOptionNames() {
-		list("no longer "+optionEffects[option], added(slices.Concat(clustersWith(option, after.Options), stopped), clustersWith(option, before.Options)))
+		list("no longer "+optionEffects[option],
+			added(slices.Concat(clustersWith(option, after.Options), stopped), clustersWith(option, before.Options)))
 	}
 	if after.Subdirectories && !before.Subdirectories {
 		parts = append(parts, "includes subdirectories")

@@ -33,7 +33,18 @@ type directoryStatus struct {
 }
 
 func newDirectoryStatus(s httpapi.Spool) directoryStatus {
-	d := directoryStatus{Kind: s.Kind, Name: s.Name, Path: s.Path, Status: s.Status, Options: s.Options, Clusters: s.Clusters, Account: s.Account, LeftOut: s.LeftOut, Work: s.Work, spool: s}
+	d := directoryStatus{
+		Kind:     s.Kind,
+		Name:     s.Name,
+		Path:     s.Path,
+		Status:   s.Status,
+		Options:  s.Options,
+		Clusters: s.Clusters,
+		Account:  s.Account,
+		LeftOut:  s.LeftOut,
+		Work:     s.Work,
+		spool:    s,
+	}
 	if s.Copy != nil {
 		d.Kind = kindCopy
 		d.Path = s.Copy.Path

@@ -110,7 +110,8 @@ func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 		fmt.Fprintln(w, "no outbox and no inbox: add one with 'bucket-relay add'")
 		return
 	}
-	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
+	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED",
+		console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
 	for _, s := range view.InDisplayOrder(spools.Spools) {
 		addSpool(t, s, wide)
 	}
@@ -124,7 +125,8 @@ func printSpoolsOfAll(c *cli.Call, w io.Writer, spools httpapi.Spools, wide bool
 		fmt.Fprintln(c.Stderr, "only one node is shown: it runs an older version that cannot query the other nodes")
 		return
 	}
-	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED", console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
+	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED",
+		console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
 	for _, n := range spools.Nodes {
 		state := ""
 		switch {
@@ -178,7 +180,8 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 			dead = strconv.Itoa(s.Each.Dead)
 		}
 	}
-	t.Add(fmt.Sprintf("%s %s", s.Kind, view.WithID(s.CollectorName, s.Name, wide)), strconv.Itoa(s.Queued), strconv.Itoa(s.InFlight), dead, view.Oldest(s.Queued+s.InFlight, s.OldestS), state)
+	t.Add(fmt.Sprintf("%s %s", s.Kind, view.WithID(s.CollectorName, s.Name, wide)), strconv.Itoa(s.Queued),
+		strconv.Itoa(s.InFlight), dead, view.Oldest(s.Queued+s.InFlight, s.OldestS), state)
 	view.AddRemedy(t, s.Remedy)
 	if s.Work != nil {
 		t.Add("  worker", "", "", "", "", view.Work(*s.Work))
@@ -221,7 +224,8 @@ func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
 		t.Add("  left out", "", "", "", "", leftOutText(l))
 	}
 	if o := s.Outbox; o != nil && o.PreviousVersions > 0 {
-		t.Add("  previous versions", "", "", "", "", fmt.Sprintf("%d kept for patches, %s", o.PreviousVersions, console.Bytes(o.PreviousVersionBytes)))
+		t.Add("  previous versions",
+			"", "", "", "", fmt.Sprintf("%d kept for patches, %s", o.PreviousVersions, console.Bytes(o.PreviousVersionBytes)))
 	}
 	for _, note := range s.Notes {
 		t.Add("  note", "", "", "", "", note)
@@ -248,7 +252,8 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 		state += " (sends no receipts, so delivery is at least once)"
 	}
 	if target.DeliveredBytes > 0 && target.WireBytes > 0 {
-		state += fmt.Sprintf("; %s delivered, %s on the wire", console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
+		state += fmt.Sprintf("; %s delivered, %s on the wire",
+			console.Bytes(int64(target.DeliveredBytes)), console.Bytes(int64(target.WireBytes)))
 	}
 	if target.Superseded > 0 {
 		state += fmt.Sprintf("; %d superseded by newer versions", target.Superseded)
@@ -260,7 +265,8 @@ func addTarget(t *console.Table, target httpapi.Target, shownRemedy string, wide
 	if target.CollectorName == "" && target.Cluster != "" {
 		name += " of " + target.Cluster
 	}
-	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight), "", view.Oldest(target.Queued+target.InFlight, target.OldestS), state)
+	t.Add(name, strconv.Itoa(target.Queued), strconv.Itoa(target.InFlight),
+		"", view.Oldest(target.Queued+target.InFlight, target.OldestS), state)
 	if c.Remedy != shownRemedy {
 		view.AddRemedy(t, c.Remedy)
 	}

@@ -198,7 +198,8 @@ func (r statusReport) printConnections(out lines) {
 		out.add("tunnel", t.Server+" "+state)
 	}
 	for _, p := range r.PlainClients {
-		out.add("no TLS", fmt.Sprintf("%s: %s, the last %s ago", p.Address, console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last))))
+		out.add("no TLS", fmt.Sprintf("%s: %s, the last %s ago",
+			p.Address, console.Count(int(p.Requests), "request", "requests"), console.Age(time.Since(p.Last))))
 	}
 }
 

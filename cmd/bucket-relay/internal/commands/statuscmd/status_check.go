@@ -202,7 +202,9 @@ func classify(scope string, list httpapi.ProblemList, b checkedBacklog, limits a
 		if b.Cause.Reason != "" {
 			result.Summary += ": " + b.Cause.Reason
 		}
-		result.others = slices.DeleteFunc(slices.Clone(problems), func(p httpapi.ListedProblem) bool { return strings.Contains(result.Summary, p.Reason) })
+		result.others = slices.DeleteFunc(slices.Clone(problems), func(p httpapi.ListedProblem) bool {
+			return strings.Contains(result.Summary, p.Reason)
+		})
 		return checkWarning, result
 	case worst.Severity == spool.SeverityWarning:
 		result.Summary = node + ": " + worst.Summary()
@@ -214,7 +216,8 @@ func classify(scope string, list httpapi.ProblemList, b checkedBacklog, limits a
 		result.Remedy = "check that 'each' or the inbox's other consumer runs; if it is only behind, process more files at a time"
 		return checkWarning, result
 	}
-	result.Summary = fmt.Sprintf("%s: %s queued", scope, console.Count(b.Files, "file", "files")) + andUnfinished(list.Unfinished) + view.AndRetained(b.Retained)
+	result.Summary = fmt.Sprintf("%s: %s queued", scope, console.Count(b.Files, "file", "files")) +
+		andUnfinished(list.Unfinished) + view.AndRetained(b.Retained)
 	if worst.Severity == spool.SeverityNotice {
 		result.Summary = result.Summary + "; " + view.ConditionText(condition)
 		result.others = problems[1:]
@@ -238,7 +241,9 @@ func andUnfinished(all []httpapi.InboxWork) string {
 func releasedProblems(status httpapi.Status, spools []httpapi.Spool) httpapi.ProblemList {
 	p := httpapi.ListedProblem{Severity: spool.SeverityNotice, Kind: httpapi.SourceNode, Name: status.Name}
 	p.SetCondition(status.Condition())
-	nearLimit := slices.IndexFunc(spools, func(s httpapi.Spool) bool { return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue })
+	nearLimit := slices.IndexFunc(spools, func(s httpapi.Spool) bool {
+		return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue
+	})
 	switch {
 	case status.Status == httpapi.StatusStuck:
 		p.Severity = spool.SeverityCritical
@@ -273,7 +278,8 @@ func pluginText(text string) string { return strings.ReplaceAll(console.Printabl
 
 // IsCheck reports whether a command line asks for a check, even if its flags could not be parsed.
 func IsCheck(cmd *cobra.Command, args []string) bool {
-	return cmd.Name() == "status" && cmd.Flags().Lookup("check") != nil && (slices.Contains(args, "--check") || slices.Contains(args, "--check=true"))
+	hasFlag := slices.Contains(args, "--check") || slices.Contains(args, "--check=true")
+	return cmd.Name() == "status" && cmd.Flags().Lookup("check") != nil && hasFlag
 }
 
 // ReportCheck returns the exit code of a check. Any error other than a state makes the state unknown,

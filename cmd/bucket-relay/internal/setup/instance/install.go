@@ -113,7 +113,8 @@ func (p *Plan) commit(ctx context.Context, options string) error {
 // write stores the plan's files in the instance's directory or below it, and removes the files of an earlier plan.
 func (p *Plan) write(dir, options string) error {
 	parent := filepath.Dir(p.Dir())
-	err := errors.Join(makeDir(service.ConfigDir, 0o755), makeDir(parent, 0o700), safepath.Chmod(parent, 0o700), makeDir(p.Dir(), 0o755), makeDir(dir, 0o755))
+	err := errors.Join(makeDir(service.ConfigDir, 0o755), makeDir(parent, 0o700),
+		safepath.Chmod(parent, 0o700), makeDir(p.Dir(), 0o755), makeDir(dir, 0o755))
 	if err != nil {
 		return err
 	}

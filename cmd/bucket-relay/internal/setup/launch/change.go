@@ -149,7 +149,8 @@ func (u *Update) checkRestart(ctx context.Context) error {
 
 // activate makes the node use the files on disk. rejected reports that the node cannot work with them.
 func (u *Update) activate(ctx context.Context) (rejected bool, err error) {
-	if u.change.Unit != nil && (u.Action == Restart || slices.ContainsFunc(u.Files, func(path string) bool { return strings.HasSuffix(path, ".conf") })) {
+	changesDropIn := slices.ContainsFunc(u.Files, func(path string) bool { return strings.HasSuffix(path, ".conf") })
+	if u.change.Unit != nil && (u.Action == Restart || changesDropIn) {
 		if err := u.manager.Refresh(ctx); err != nil {
 			return false, err
 		}
