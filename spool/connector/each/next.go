@@ -1,0 +1,185 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+)
+
+// This file chooses the next inputs, and starts their attempts.
+
+// startAttempts starts as many commands as allowed, and arranges for loop to wake when more can start.
+func (r *runner) startAttempts() {
+	for r.ctx.Err() == nil {
+		if r.running >= r.maxRunning() {
+			return
+		}
+		if r.waitsForLogin() {
+			return
+		}
+		if r.isPaused && time.Now().Before(r.pausedUntil) {
+			r.resume = time.After(time.Until(r.pausedUntil))
+			return
+		}
+		if r.check != checked {
+			first := r.check == neverChecked
+			r.running++
+			go func() { r.results <- r.checkDestination(first) }() // drain waits for it
+			return
+		}
+		in, err := r.next()
+		if err != nil {
+			if r.ctx.Err() == nil {
+				r.pauseAll(err, connector.BlockerOf(err))
+			}
+			continue
+		}
+		if in == nil {
+			if r.running == 0 {
+				r.tidyWhileIdle()
+			}
+			r.finder.ScheduleWake(r.nextDue())
+			return
+		}
+		r.tally.begin(in)
+		r.running++
+		go func() { r.results <- r.attempt(in) }() // drain waits for it
+	}
+}
+
+// maxRunning returns how many attempts may exist now. An attempt that only removes an uploaded input, or that waits for
+// a file in use, leaves its slot to another attempt.
+func (r *runner) maxRunning() int {
+	slots := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
+	if r.isPaused || r.check != checked {
+		slots = 1 // a single attempt tests whether the cause is gone
+	}
+	return slots + min(int(r.waitingInUse.Load()), maxInUseAttempts)
+}
+
+// tidyWhileIdle brings the reports and the notes up to date. No attempt may be running.
+func (r *runner) tidyWhileIdle() {
+	if time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
+		r.status.set(&r.blocker, connector.Blocker{})
+	}
+	if r.store.later.firstDue().IsZero() { // no file waits for a retry; an operator may have moved them away
+		r.tally.forgetInputs()
+		if changed := r.failed.forgetAll(); changed {
+			r.writeRetryStatus()
+		}
+	}
+	if r.ordered != nil && r.ordered.seq.isCheapToCount() {
+		r.writeOrderStatus()
+	}
+	r.tracker.CatchUp()
+	r.reconcileIfDue()
+}
+
+// nextDue returns the time of the next retry or listing, or zero if there is none.
+func (r *runner) nextDue() time.Time {
+	due := r.store.later.firstDue()
+	if r.ordered != nil {
+		if listing := r.ordered.listingDue(); !listing.IsZero() && (due.IsZero() || listing.Before(due)) {
+			return listing
+		}
+	}
+	return due
+}
+
+// next takes the next file, or returns nil if there is none. It alternates between new files and
+// retries.
+func (r *runner) next() (*input, error) {
+	if r.ordered != nil {
+		if err := r.ordered.refresh(r.ctx); err != nil {
+			return nil, err
+		}
+	}
+	r.lastWasRetry = !r.lastWasRetry
+	for range 2 {
+		claim := r.claimNew
+		if r.lastWasRetry {
+			claim = r.claimDue
+		}
+		if in, err := claim(); in != nil || err != nil {
+			return in, err
+		}
+		r.lastWasRetry = !r.lastWasRetry
+	}
+	return nil, nil
+}
+
+// claimDue takes the next file whose backoff has expired.
+func (r *runner) claimDue() (*input, error) {
+	for {
+		in, err := r.store.later.claimDue(r.store, time.Now(), func(parent disk.Dir, name string) error {
+			return r.reportLeftovers(r.store.clearEntry(parent, name))
+		})
+		if in == nil || r.ordered == nil {
+			return in, err
+		}
+		for r.ordered.awaitsResult(in) { // the backoff has ended before the attempt that began it
+			r.record(<-r.results)
+		}
+		if r.ordered.admitRetry(in) {
+			return in, nil
+		}
+		if !r.retryUntilDone(func() error { return r.store.returnToInbox(in) }) {
+			return nil, r.ctx.Err()
+		}
+		r.ordered.returned(in)
+	}
+}
+
+// claimNew takes the next file out of the inbox.
+func (r *runner) claimNew() (*input, error) {
+	if r.ordered != nil {
+		in, err := r.ordered.claimNew()
+		if in != nil && r.cfg.BySender && r.ordered.senders[in.path] == "" {
+			r.reportOnce(fmt.Sprintf("the sender of %q is unknown, so it shares one ordering key with all such files; "+
+				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", in.path), "no sender")
+		}
+		return in, err
+	}
+	for {
+		name, err := r.backlog.next(r.ctx)
+		if name == "" {
+			return nil, err
+		}
+		f := &intake.File{Name: name}
+		in, err := r.claimFound(name)
+		if err != nil {
+			r.finder.ClaimFailed(f, err)
+			concernsOnlyFile := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, spool.ErrInUse)
+			if concernsOnlyFile {
+				continue
+			}
+			return nil, err
+		}
+		r.finder.Claimed(f)
+		if in != nil {
+			return in, nil
+		}
+	}
+}
+
+// claimFound takes a file out of the inbox for its first attempt. It returns nil for a refill, which moves to later/ instead.
+func (r *runner) claimFound(path string) (*input, error) {
+	isRefill, err := r.acceptRefill(path)
+	if err != nil || isRefill {
+		return nil, err
+	}
+	return r.store.claim(r.store.root, path, path, 1, 0)
+}
+
+// acceptFile tells the finder that every file is wanted, whatever its name.
+func acceptFile(f intake.File) intake.File {
+	f.To = []intake.Recipient{{Queue: journalDir}}
+	f.Verdict = intake.Verdict{Decision: intake.Send}
+	return f
+}
