@@ -43,7 +43,7 @@ set_up_quick_start() {
   on_both "$(commands_of README.md Install | sed -n 's/^\$ \(sudo .*\)/\1/p')" >/dev/null
   on a 'sudo install -d -o alice -g alice /srv/A'
   on b 'sudo install -d -o bob -g bob /srv/B'
-  run_section README.md 'Quick start'
+  run_section README.md 'Move files from A to B'
 }
 
 quick_start() {
@@ -185,7 +185,7 @@ moved_inbox() {
 two_machines() {
   local page=deploy/manual/tutorials/two-machines.md
   quick_start
-  diff <(commands_of README.md 'Quick start') <(commands_of $page 'Connect the directories') || fail "$page differs from the README"
+  diff <(commands_of README.md 'Move files from A to B') <(commands_of $page 'Connect the directories') || fail "$page differs from the README"
   lost_hub
   next_wishes
   templates

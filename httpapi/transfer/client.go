@@ -310,7 +310,7 @@ func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.
 		Header:     make(http.Header, 12),
 		Proto:      "HTTP/1.1",
 		ProtoMajor: 1,
-		ProtoMinor: 1, // otherwise the transport ignores Expect
+		ProtoMinor: 1, // without the version, the transport ignores Expect
 	}
 	req.Header.Set("User-Agent", "bucket-relay")
 	c.access.Authorize(req)

@@ -39,8 +39,8 @@ func (p *Poller) sendFarewell(ctx context.Context, c *httpapi.Client, left Remai
 	report.Stages = nil
 	_, err := c.Watch(ctx, httpapi.Watch{
 		Site:   p.nodeID,
-		Tag:    httpapi.SiteTagPrefix + "0",
-		Base:   new(httpapi.Clusters), // any tag permits a report
+		Tag:    httpapi.SiteTagPrefix + "0", // any tag permits a report
+		Base:   new(httpapi.Clusters),
 		Serial: rand.Text()[:8],
 		Report: &report,
 		Every:  p.beats.Announced(),
