@@ -23,8 +23,8 @@ import (
 )
 
 const rootHelp = `bucket-relay moves files from one service or site to the next, and processes
-them on a pool of workers. It loses no file, needs no broker, and has no single
-point of failure.
+them on a pool of workers. It needs no broker, and with three nodes it has no
+single point of failure.
 
 Files leave a directory called an outbox, and arrive in one called an inbox.
 A cluster is a named destination with one or more inboxes. Each machine runs a

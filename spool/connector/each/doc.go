@@ -30,7 +30,8 @@
 //
 // # Files
 //
-// run.go has the main loop, backlog.go sorts the unread files, and attempt.go runs one attempt.
+// run.go has the main loop, backlog.go sorts the unread files, next.go chooses the next input, and attempt.go runs one
+// attempt.
 // checksum.go detects a command that changes its input.
 // The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
 // its output, which is defined in stream.go or results.go. outputlog.go records results for a trace, and unsent.go
