@@ -8,7 +8,8 @@ import (
 // Decisions says when an operator last decided each part of a site's rights. A restore can repeat a revision with
 // other rights, so the revision alone does not show whether a grant or a token is newer.
 //
-// The table only stores the names of the parts. Package access defines their meaning.
+// The map is indexed by the name of a part, such as a scope, an option of an inbox or the lifetime of the token. The
+// table only stores these names. Package access defines their meaning.
 type Decisions map[string]Decision
 
 // Decision identifies a change of a grant.

@@ -133,7 +133,8 @@ func (s Site) IsLockedOut() bool {
 	return s.Revoked || (s.TokenExpires != nil && time.Now().After(*s.TokenExpires))
 }
 
-// NeedsNewToken reports whether the site's token expires within TokenWarning and does not renew itself.
+// NeedsNewToken reports whether the site's token has expired or expires within TokenWarning, and does not renew itself.
+// A site that is too old to fetch tokens (RightsUpgrade without Managed) cannot renew, whatever its rights say.
 func (s Site) NeedsNewToken(now time.Time) bool {
 	renews := s.Rights != nil && s.Rights.Renews && (s.Rights.State != RightsUpgrade || s.Managed != "")
 	return s.TokenExpires != nil && !renews && s.TokenExpires.Sub(now) < TokenWarning

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// CheckWindowsPath returns an error if a component of a slash-separated path is a name that Windows cannot store, or that
-// its programs could not open. The error wraps ErrName and states the reason. It does not contain the whole name.
+// CheckWindowsPath returns an error if a component of a slash-separated path is a name that Windows cannot store, or
+// that its programs could not open. The error wraps ErrName and states the reason. It does not contain the whole name.
+// It does not check for control characters, which [CheckName] rejects on every system.
 //
 // The rules come from "Naming Files, Paths, and Namespaces" in Microsoft's documentation.
 func CheckWindowsPath(path string) error {

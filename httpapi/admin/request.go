@@ -18,7 +18,7 @@ type Request struct {
 	*http.Request
 	cfg   *Config
 	right httpapi.Right  // of the route
-	index *atomic.Uint64 // set by TellIndex
+	index *atomic.Uint64 // set by [httpapi.TellIndex]; see ChangedIndex
 	// proxiedTo is the client for the node that has responded in place of this node, or nil.
 	proxiedTo *httpapi.Client
 }
@@ -40,7 +40,8 @@ func (r *Request) Logger() *slog.Logger { return r.cfg.Logger }
 // Renderer returns the renderer for the sentences in a successful response. The server renders errors itself.
 func (r *Request) Renderer() httpapi.Renderer { return r.cfg.ViewOf("") }
 
-// Render returns a text as it reads on this node, for a field of a response that has no structure.
+// Render returns a text as it reads on this node. It is for a plain string in a response, which the client cannot
+// render again.
 func (r *Request) Render(text message.Text) string {
 	var structures httpapi.Structures
 	sentences := []string{structures.Add(text)}
@@ -56,13 +57,13 @@ func (r *Request) Caller() httpapi.Caller {
 	return r.cfg.Identify(r.Request)
 }
 
-// Authorize returns nil if the caller has a right. See [httpapi.Authorize].
+// Authorize returns nil if the caller has a right. For RightNode, cluster is a node id. See [httpapi.Authorize].
 func (r *Request) Authorize(right httpapi.Right, cluster string) error {
 	return r.cfg.Authorize.Check(r.Request, right, cluster)
 }
 
 // AuthorizeOwner rejects a change to a collector unless the caller is the client node that owns the
-// collector or has RightOperate.
+// collector or has RightOperate. id, node and external describe the collector; external means that no member runs it.
 func (r *Request) AuthorizeOwner(id, node string, external bool) error {
 	if r.Authorize(httpapi.RightOperate, "") == nil {
 		return nil

@@ -27,7 +27,8 @@ const (
 	pauseFactor = 10
 )
 
-// syncer performs S3, with an fsync for each file or one syncfs for many. It is safe for concurrent use.
+// syncer makes staged files durable, with an fsync for each file or one syncfs for many. It is safe for concurrent use.
+// In the steps of the package comment, S3 syncs a file and S4 syncs the directory stage/.
 type syncer struct {
 	dirs     *dirs
 	minFiles int // minimum number of files for a syncfs
@@ -86,7 +87,7 @@ func (y *syncer) syncFile(f disk.File) error {
 }
 
 // syncTogether performs S3 and S4 for a group with one syncfs(2), which other groups may share. It
-// returns false if it did nothing.
+// returns false if syncfs is unsupported or paused; the caller must then sync each file.
 //
 // The kernel reports an error only once and does not identify the file. Therefore only one syncfs
 // runs at a time, and a failure rejects all files that share it. A failure may also have lost data
@@ -123,6 +124,7 @@ func (y *syncer) syncTogether(group []*staging) bool {
 }
 
 // syncAll syncs the whole file system for the given number of files and for other waiting groups.
+// It stores the result in y.lastSyncfs, where ErrUnsupported also stands for a pause. The caller holds y.syncfsMu.
 func (y *syncer) syncAll(files int) {
 	if !y.shouldSyncTogether(files) { // the previous syncfs may have started a pause
 		y.lastSyncfs = syncResult{err: errors.ErrUnsupported}

@@ -14,6 +14,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
+// A copied directory is one whose files the node only reads. Where the sandbox hides a directory, such as /home or
+// /tmp, the service sees a copied directory in it through a bind mount. That mount keeps showing the directory that
+// was there at the start, so it must be renewed when another directory takes the path.
+
 const rebindInterval = 2 * time.Second
 
 // RebindCopied lets the running node see the copied directories that are replaced, mounted or created in the hidden
@@ -66,7 +70,7 @@ func (u *Unit) rebindable() (dirs []string) {
 			others = append(others, dir)
 		}
 	}
-	others = slices.DeleteFunc(others, func(dir string) bool { // the new mount also shows a closed outbox in it
+	others = slices.DeleteFunc(others, func(dir string) bool { // the new mount also shows a former outbox in it
 		return slices.Contains(u.Closed, dir) && parentOf(dir, copied) != ""
 	})
 	for _, dir := range copied {

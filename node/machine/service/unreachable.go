@@ -22,7 +22,7 @@ const (
 	overrideDir = "/run/systemd/system.control"
 	// prepareUnit calls [Manager.OmitUnreachable] before each start.
 	prepareUnit = "bucket-relay-prepare.service"
-	// packagedDir is the directory that the packaged units open.
+	// packagedDir is the directory that the packaged units make writable with ReadWritePaths.
 	packagedDir = "/srv"
 )
 
@@ -86,7 +86,7 @@ func (s systemd) removeOverrides() {
 }
 
 // optionalPaths returns the paths of the sandbox without which a service can start. The data directory is not
-// optional: in its private /tmp, the node would create another.
+// optional: without it, a node whose data directory is below /tmp would create a new one in its private /tmp.
 func optionalPaths(dropIn string) []string {
 	paths := []string{packagedDir}
 	dataDir := ""
@@ -103,7 +103,7 @@ func optionalPaths(dropIn string) []string {
 	return slices.DeleteFunc(paths, func(path string) bool { return parentOf(dataDir, []string{path}) != "" })
 }
 
-// openedBy returns the path that a line of [Settings.DropIn] opens, or "".
+// openedBy returns the path that a line of [Settings.DropIn] makes accessible in the sandbox, or "".
 func openedBy(line string) string {
 	name, value, _ := strings.Cut(line, "=")
 	opensPaths := slices.Contains([]string{"ReadWritePaths", "ReadOnlyPaths", "BindPaths", "BindReadOnlyPaths"}, name)
@@ -129,6 +129,8 @@ func withoutPaths(name, dropIn string, unreachable map[string]error) string {
 	}
 	head := "# Written by " + prepareUnit + ", without the directories that were unreachable.\n[Service]\n" +
 		"Environment=" + unitWord(mount.UnreachableVariable+"="+causes.Encode()) + "\n"
+	// packagedDir is set in the unit itself, so only an empty assignment, which resets the list, can remove it. The
+	// drop-in of an instance is read later, and a reset there would also remove the paths of the template's drop-in.
 	if isFirst := filepath.Base(name) != instanceDropIn; isFirst && unreachable[packagedDir] != nil {
 		head += "ReadWritePaths=\n"
 	}

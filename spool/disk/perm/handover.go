@@ -15,8 +15,8 @@ import (
 type Handover struct {
 	Path      string // may be missing; no symbolic link below it is followed
 	From, To  *userdb.User
-	Group     bool            // the user's group is replaced too, also in root's files
-	DirsOnly  bool            // a change of owner would reset the time by which files are ordered or expire
+	Group     bool            // From's group becomes To's group too, in the entries that From or root owns
+	DirsOnly  bool            // skip files: a new owner would reset the time by which they are ordered or expire
 	NoFollow  bool            // a symbolic link at Path is not followed either
 	PlainOnly bool            // only directories, and regular files with one name: another name may be outside Path
 	Keep      map[FileID]bool // files that keep their owner
@@ -124,7 +124,8 @@ func walkEntry(dir *os.File, name string, visit func(*os.File, fs.FileInfo) erro
 	return errors.Join(walkOpen(entry, visit), entry.Close())
 }
 
-// ChownDir gives a directory to a user if it belongs to the user "from".
+// ChownDir changes the owner of one directory from the user id "from" to "to", and keeps its group. If the directory
+// has another owner, the error wraps [safepath.ErrReplaced].
 func ChownDir(path string, from, to int) error {
 	return WithDir(path, func(dir *os.File) error {
 		if info, err := dir.Stat(); err != nil || Owner(info).UID != from {

@@ -16,12 +16,13 @@ const IsSupported = true
 // openEntry has the flags that open any kind of entry for chownEntry, even a symbolic link.
 const openEntry = unix.O_PATH | unix.O_NOFOLLOW
 
-// As calls fn on a thread that has a user's ids and no capabilities.
+// As calls fn on a thread that has a user's ids, and waits for it. The thread has no capabilities unless the user is
+// root. Goroutines that fn starts keep the ids of the process. As needs root; after an error, fn has not been called.
 func As(a *userdb.User, fn func()) error {
 	return onThread(func() error { return assume(a) }, fn)
 }
 
-// AsReader is like As, but the thread keeps CAP_DAC_READ_SEARCH.
+// AsReader is like As, but the thread keeps CAP_DAC_READ_SEARCH, like a service that may read all files.
 func AsReader(a *userdb.User, fn func()) error {
 	return onThread(func() error {
 		if err := unix.Prctl(unix.PR_SET_KEEPCAPS, 1, 0, 0, 0); err != nil {

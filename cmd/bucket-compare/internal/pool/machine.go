@@ -36,7 +36,7 @@ func (m *machine) destroy() error { return errors.Join(m.killWorker(), kill(m.Wo
 // kill closes a workspace. It fails if a program there had already ended, which invalidates the trial.
 func kill(w *harness.Workspace) error {
 	cause := context.Cause(w.Context)
-	if errors.Is(cause, context.Canceled) {
+	if errors.Is(cause, context.Canceled) { // closed before, or interrupted; cause is nil while the programs run
 		return w.Close()
 	}
 	return errors.Join(w.Explain(cause), w.Close())
@@ -51,7 +51,8 @@ func addressList(machines []*machine, prefix string, port int) string {
 	return strings.Join(addresses, ",")
 }
 
-// retry repeats an attempt until it succeeds. It polls slowly, because other trials share the processors.
+// retry repeats an attempt until it succeeds, timeLimit has passed or the workspace ends. It polls slowly, because
+// other trials share the processors.
 func retry(w *harness.Workspace, attempt func() error) error {
 	deadline := time.Now().Add(timeLimit)
 	for {

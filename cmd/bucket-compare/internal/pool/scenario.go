@@ -5,6 +5,7 @@ package pool
 import "time"
 
 // scenario is a workload, and what happens to the second worker. Its times count from the first job.
+// The first of a trial's machines submits the jobs, so the second worker is on machines[2].
 type scenario struct {
 	title   string
 	backlog int             // jobs that are submitted at once
@@ -13,8 +14,8 @@ type scenario struct {
 	event   func(*trial) error // nil if nothing happens
 	eventAt time.Duration
 
-	later    int // jobs that are submitted after the event
-	interval time.Duration
+	later    int           // jobs that are submitted after the event, one at a time
+	interval time.Duration // the pause before each of them
 
 	ideal time.Duration // the time of a pool without overhead, in which a free worker takes the next job
 }

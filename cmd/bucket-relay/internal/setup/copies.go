@@ -34,10 +34,13 @@ func copyEntry(s Spool, subdirectories bool) []edit.Setting {
 	return entry
 }
 
-// needsRecord is the last setting of a new copied directory. [Change.Apply] writes the record that it demands.
+// needsRecord is the last setting of a new copied directory. The record lists the files that the node has sent or
+// skipped. With this setting, a node that lacks the record waits for the operator instead of sending all files again.
+// [Change.Apply] writes the first record.
 func needsRecord() edit.Setting { return setting("needs_record", "true") }
 
-// sendExisting keeps the answer of a new site outside its data directory, which may be replaced before the first start.
+// sendExisting is the setting for the operator's answer that a new site sends the files that are already there. The
+// answer is kept in the configuration, because the data directory may be replaced before the first start.
 func sendExisting() edit.Setting { return setting("send_existing", "true") }
 
 // copyEntry returns all settings of a planned copied directory.
@@ -52,7 +55,8 @@ func (p Plan) copyEntry(s Spool) []edit.Setting {
 	return append(entry, needsRecord())
 }
 
-// withoutRecordSettings returns a planned configuration as version 0.7.0 has written it.
+// withoutRecordSettings removes sendExisting and needsRecord from the text of a configuration. Version 0.7.0 wrote
+// neither, and [Plan.hasWritten] must recognize its files too.
 func withoutRecordSettings(text string) string {
 	for _, s := range []edit.Setting{sendExisting(), needsRecord()} {
 		text = strings.ReplaceAll(text, "    "+s.String()+"\n", "")
@@ -81,7 +85,7 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 		}
 		entry := withOptions(copyEntry(s, o.Subdirectories), config.OutboxSchema(), a.options)
 		err = errors.Join(c.keepManagedOutbox(s.Cluster), c.draft.Append(uploaders, append(entry, needsRecord())...))
-		c.recordEntry(s.Path, entry[2:])
+		c.recordEntry(s.Path, entry[2:]) // the options, without copy and nexthop
 	} else if o.Subdirectories != o.HadSubdirectories {
 		err = c.set(config.OutboxSchema(), index, old.Copy,
 			[]edit.Setting{setting("subdirectories", strconv.FormatBool(o.Subdirectories))}, a.options)

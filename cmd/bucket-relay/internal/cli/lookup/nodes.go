@@ -31,8 +31,8 @@ func NamesOfMembers(members httpapi.Members) map[string]string {
 	return names
 }
 
-// CollectorsOfNode returns the sorted names of the collectors on the node with a name or id. It returns nil if
-// they are unknown.
+// CollectorsOfNode returns the sorted labels, "inbox NAME", of the collectors on the node with a name or id. The labels
+// are for the warning of a command that removes the node. It returns nil if there are none, or if the request fails.
 func CollectorsOfNode(ctx context.Context, c *httpapi.Client, node string) (found []string) {
 	nodes := NodeNames(ctx, c)
 	table, _ := c.Clusters(ctx, 0, 0) // the command's own request reports a failure
@@ -47,12 +47,13 @@ func CollectorsOfNode(ctx context.Context, c *httpapi.Client, node string) (foun
 	return slices.Compact(found)
 }
 
-// WithSiteHint adds a subcommand of 'sites' to the error of a command whose argument turns out to be a site.
+// WithSiteHint appends the suggestion "sites SUBCOMMAND NAME" to an ErrNotFound or ErrInvalid, if the first argument
+// of the command is the name of a site. Otherwise it returns err unchanged.
 func WithSiteHint(ctx context.Context, c *cli.Call, err error, subcommand string) error {
 	if !errors.Is(err, httpapi.ErrNotFound) && !errors.Is(err, httpapi.ErrInvalid) {
 		return err
 	}
-	list, _ := c.Node.Sites(ctx) // the error needs no hint
+	list, _ := c.Node.Sites(ctx) // after a failure, err is returned without a hint
 	for _, s := range list.Sites {
 		if strings.EqualFold(s.Name, c.Args[0]) {
 			return fmt.Errorf("%w; for the site of that name, run %s", err, c.Suggest("sites", subcommand, s.Name))
