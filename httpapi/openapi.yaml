@@ -2678,7 +2678,7 @@ components:
         server: { type: string, description: 'name of the member that had the last contact' }
         restored: { type: string, format: date-time, description: 'The time of a restore since which the site has had no contact. The site then counts as silent, and its last contact and its report come from the backup.' }
         redundancy: { $ref: '#/components/schemas/SiteRedundancy' }
-        cut_off: { type: boolean, description: 'Set if the site has fallen silent together with others, and the cause is at the centre.' }
+        cut_off: { type: boolean, description: 'Set if the site has fallen silent together with others, and the members have probably lost their own link.' }
         clock_offset_s: { type: integer, format: int64, description: 'How many seconds the site''s clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.' }
         reported: { type: string, format: date-time, description: 'When a member received the site''s figures. A site sends them only after a change.' }
         backlog: { type: integer, description: 'files that wait in the site''s outboxes' }
@@ -2699,7 +2699,7 @@ components:
         revoked: { type: boolean, description: 'the token is revoked' }
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
         rights: { $ref: '#/components/schemas/SiteRights' }
-        managed: { type: string, description: 'from the site''s report' }
+        managed: { type: string, description: 'all, token or off, as in the site''s report' }
         applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options in `rights`, because the site''s own entry wins.' }
@@ -2787,7 +2787,7 @@ components:
       required: [sites]
       properties:
         sites: { type: array, items: { $ref: '#/components/schemas/Site' }, description: 'sorted by name' }
-        members: { type: array, items: { $ref: '#/components/schemas/MemberAddresses' }, description: 'Has the addresses that the sites should have.' }
+        members: { type: array, items: { $ref: '#/components/schemas/MemberAddresses' }, description: 'Has the addresses that the members announce to the sites.' }
     SiteQueue:
       description: 'Counts the files that a site has queued for one cluster.'
       type: object

@@ -15,7 +15,7 @@ const pathSites = "/v1/sites"
 // SiteList is the response to GET /v1/sites.
 type SiteList struct {
 	Sites []Site `json:"sites"` // sorted by name
-	// Members has the addresses that the sites should have.
+	// Members has the addresses that the members announce to the sites.
 	Members []MemberAddresses `json:"members,omitempty"`
 }
 
@@ -45,7 +45,7 @@ type Site struct {
 
 	// Redundancy is omitted if the site has and reaches the addresses of all running members, or if the network has only one address.
 	Redundancy SiteRedundancy `json:"redundancy,omitzero"`
-	// CutOff is set if the site has fallen silent together with others, and the cause is at the centre.
+	// CutOff is set if the site has fallen silent together with others, and the members have probably lost their own link.
 	CutOff bool `json:"cut_off,omitempty"`
 	// ClockOffsetS is how many seconds the site's clock is ahead, or behind if it is negative. It is omitted up to 5 minutes.
 	ClockOffsetS int64 `json:"clock_offset_s,omitempty"`
@@ -87,7 +87,7 @@ type Site struct {
 	// Rights is omitted if the site's token has no name. For a token from an older version, a member outside raft
 	// also omits it until the rights are changed.
 	Rights  *SiteRights `json:"rights,omitempty"`
-	Managed string      `json:"managed,omitempty"` // from the site's report
+	Managed string      `json:"managed,omitempty"` // all, token or off, as in the site's report
 	// AppliesSendOptions is omitted by a site that is too old to take the settings of outboxes from its token.
 	AppliesSendOptions bool `json:"applies_send_options,omitempty"`
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
