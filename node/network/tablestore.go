@@ -204,7 +204,7 @@ func (s *tableStore) absentees() (absent map[fsm.CollectorID]time.Time, version 
 }
 
 // setAbsent replaces the set of absent collectors. It logs each newly absent collector, because an
-// operator must remove a collector that never returns.
+// operator must remove a collector that never returns. The leader does that for invited workers.
 func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,7 +212,11 @@ func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 		return
 	}
 	for id, since := range absent {
-		if _, known := s.absent[id]; !known && s.log != nil {
+		_, isKnown := s.absent[id]
+		if isKnown || s.log == nil {
+			continue
+		}
+		if c, _ := s.table.Collector(id); !s.table.InvitesWorkers(c.Cluster) {
 			s.log.Warn("collector is absent; its files stay queued until it returns or is removed",
 				"collector", id, "last_heartbeat", since)
 		}

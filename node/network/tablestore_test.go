@@ -186,3 +186,16 @@ func TestPartialClusterIsNeitherSavedNorKept(t *testing.T) {
 		t.Error("the complete cluster did not replace the partial one")
 	}
 }
+
+func TestVanishedWorkerIsNotLoggedAsAbsent(t *testing.T) {
+	var log strings.Builder
+	s := newTableStore(fsm.Table{Index: 1, Clusters: map[fsm.ClusterName]fsm.Cluster{
+		"jobs":  {Name: "jobs", InvitesWorkers: true, Collectors: []fsm.Collector{{ID: "vanished", Cluster: "jobs"}}},
+		"sales": {Name: "sales", Collectors: []fsm.Collector{{ID: "shop", Cluster: "sales"}}},
+	}})
+	s.log = slog.New(slog.NewTextHandler(&log, nil))
+	s.setAbsent(map[fsm.CollectorID]time.Time{"vanished": time.Now(), "shop": time.Now()})
+	if got := log.String(); strings.Contains(got, "vanished") || !strings.Contains(got, "collector=shop") {
+		t.Errorf("the log is %q", got)
+	}
+}

@@ -39,12 +39,22 @@ func expiryOf(s httpapi.Site, table fsm.Table) (at time.Time, expires bool) {
 	case !s.Silent:
 		return at, false
 	}
-	failoverAfter := fsm.DefaultFailoverAfter
-	for _, id := range s.Collectors {
-		c, _ := table.Collector(fsm.CollectorID(id))
-		failoverAfter = cmp.Or(table.Clusters[c.Cluster].FailoverAfter, failoverAfter)
-	}
+	failoverAfter := failoverAfterOf(s, table)
 	return s.SilentSince().Add(expiryFactor * failoverAfter), failoverAfter != fsm.FailoverNever
+}
+
+// failoverAfterOf returns the setting of a worker's pool. A worker that was interrupted while it left has no collector,
+// so no job waits for it.
+func failoverAfterOf(s httpapi.Site, table fsm.Table) time.Duration {
+	var setting time.Duration
+	if len(s.Collectors) > 0 {
+		c, _ := table.Collector(fsm.CollectorID(s.Collectors[0]))
+		setting = table.Clusters[c.Cluster].FailoverAfter
+	} else if s.Rights != nil && len(s.Rights.Collect) > 0 {
+		pool := table.Clusters[fsm.ClusterName(s.Rights.Collect[0])]
+		setting = min(pool.FailoverAfter, fsm.DefaultFailoverAfter)
+	}
+	return cmp.Or(setting, fsm.DefaultFailoverAfter)
 }
 
 // ExpiryLoop removes the vanished workers while this member is the leader, until ctx ends.

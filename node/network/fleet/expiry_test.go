@@ -36,6 +36,16 @@ func TestOnlySilentOrLockedOutWorkersExpire(t *testing.T) {
 	}
 }
 
+func TestWorkerThatHasHalfLeftExpiresSoon(t *testing.T) {
+	site := httpapi.Site{WorkerOf: "farm", Silent: true, LastContact: time.Now(), Rights: &httpapi.SiteRights{Collect: []string{"work"}}}
+	for failoverAfter, want := range map[time.Duration]time.Duration{time.Second: 10 * time.Second, fsm.FailoverNever: 5 * time.Minute} {
+		at, expires := expiryOf(site, fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"work": {FailoverAfter: failoverAfter}}})
+		if got := at.Sub(site.LastContact); !expires || got != want {
+			t.Errorf("with failover_after %s: expires is %t, after %s", failoverAfter, expires, got)
+		}
+	}
+}
+
 func contactOfWorker(node string) httpapi.SiteContact {
 	caller := httpapi.Caller{Site: fsm.WorkerName("farm", node), WorkerOf: "farm", Token: "t", Expires: time.Now().Add(time.Hour)}
 	return httpapi.SiteContact{NodeID: node, Caller: caller, Every: 10 * time.Second}

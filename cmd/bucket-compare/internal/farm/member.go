@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os/exec"
 	"os/user"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
 )
@@ -57,14 +58,15 @@ func startFarm(b *testbed) (*member, error) {
 }
 
 // startWorkers runs bucket-relay work. Each call has a new directory, so that no worker resumes a killed worker's jobs.
-func (m *member) startWorkers(count int) ([]*process, error) {
+func (m *member) startWorkers(count int, wrapper ...string) ([]*process, error) {
 	dir := fmt.Sprint("workers-", m.started)
 	if err := m.makeDirs(dir); err != nil {
 		return nil, err
 	}
 	var workers []*process
 	for range count {
-		cmd := m.Command(m.workerHost, m.relay, "work", "farm.invite", "--dir", m.Path(dir))
+		line := slices.Concat(wrapper, []string{m.relay, "work", "farm.invite", "--dir", m.Path(dir)})
+		cmd := m.Command(m.workerHost, line[0], line[1:]...)
 		worker, err := startProcess(m.Workspace, "work", m.withJob(cmd))
 		if err != nil {
 			return nil, err

@@ -85,7 +85,8 @@ func (r *replacement) run(c *Comparison) error {
 }
 
 func (r *replacement) startGeneration(count int) (err error) {
-	r.workers, err = r.startWorkers(count)
+	// Real workers have their own processors. Here they would leave the member a hundredth of this machine.
+	r.workers, err = r.startWorkers(count, "nice", "-n", "19")
 	if err != nil {
 		return err
 	}
