@@ -73,6 +73,8 @@ func findTests(root string) ([]sourceTest, error) {
 			return err
 		case entry.IsDir() && (entry.Name() == "testdata" || slices.Contains([]string{".git", "bin", "dist"}, file)):
 			return fs.SkipDir
+		case entry.IsDir() && file != "." && isModule(filepath.Join(root, file)): // make release-check tests the comparison
+			return fs.SkipDir
 		case entry.IsDir() || !strings.HasSuffix(file, "_test.go"):
 			return nil
 		}
@@ -88,6 +90,11 @@ func findTests(root string) ([]sourceTest, error) {
 		return err
 	})
 	return tests, err
+}
+
+func isModule(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "go.mod"))
+	return err == nil
 }
 
 // testsInFile returns the tests of a file, without their location.
