@@ -348,15 +348,15 @@ func (r *runner) retryUntilDone(do func() error) bool {
 	var blocker connector.Blocker
 	defer r.status.set(&blocker, connector.Blocker{})
 	var pauses retry.Backoff
-	hasLentWorker := false
+	hasLentSlot := false
 	for {
 		err := do()
 		if err == nil {
 			return true
 		}
-		if errors.Is(err, spool.ErrInUse) && !hasLentWorker {
-			hasLentWorker = true
-			takeBack := r.lendWorker()
+		if errors.Is(err, spool.ErrInUse) && !hasLentSlot {
+			hasLentSlot = true
+			takeBack := r.lendSlot()
 			defer takeBack()
 		}
 		r.status.set(&blocker, connector.BlockerOf(err))

@@ -23,8 +23,8 @@ func (r *runner) whileInUse(do func() error) (err error) {
 	return err
 }
 
-// lendWorker lets another attempt start in place of the caller's, until the caller calls the result.
-func (r *runner) lendWorker() (takeBack func()) {
+// lendSlot lets another attempt start in place of the caller's, until the caller calls the result.
+func (r *runner) lendSlot() (takeBack func()) {
 	r.waitingInUse.Add(1)
 	if r.finder != nil { // the wait for a share precedes it
 		r.finder.Signal()

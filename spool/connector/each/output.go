@@ -84,13 +84,13 @@ func (r *runner) createOutput(in *input) (*output, error) {
 		return nil, err
 	}
 	out := &output{
-		outbox:         outbox,
-		inputPath:      in.path,
-		ordered:        r.cfg.Ordered,
-		whileInUse:     r.whileInUse,
-		retryUntilDone: r.retryUntilDone,
-		witnessMu:      &r.store.witnessMu,
+		outbox:     outbox,
+		inputPath:  in.path,
+		ordered:    r.cfg.Ordered,
+		whileInUse: r.whileInUse,
+		witnessMu:  &r.store.witnessMu,
 	}
+	out.retryUntilDone = func(do func() error) bool { return retryOnOutbox(r, out, do) }
 	if r.cfg.HasResults {
 		out.content = &results{
 			output:        out,
@@ -130,17 +130,22 @@ func (r *runner) publishOutput(in *input, out *output) error {
 	if !r.retryUntilDone(in.removeInputDurably) {
 		return nil
 	}
-	r.retryUntilDone(func() error {
-		err := out.publish()
-		if mount.IsUnreachable(err) && r.store.hasStage(r.cfg.Out, r.cfg.seams.open) { // the share has been mounted again
-			out.reopen(r.store.id, r.cfg.seams.open)
-		}
-		return err
-	})
+	retryOnOutbox(r, out, out.publish)
 	if in.trackingID() != "" {
 		r.chain.follow(out)
 	}
 	return nil
+}
+
+// retryOnOutbox is like runner.retryUntilDone for an operation on an output, whose share may be mounted again meanwhile.
+func retryOnOutbox(r *runner, out *output, do func() error) bool {
+	return r.retryUntilDone(func() error {
+		err := do()
+		if mount.IsUnreachable(err) && r.store.hasStage(r.cfg.Out, r.cfg.seams.open) {
+			out.reopen(r.store.id, r.cfg.seams.open)
+		}
+		return err
+	})
 }
 
 // targetPath is the input's path without the number of an ordered inbox. A stream gets that path in the outbox, unless
