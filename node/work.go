@@ -57,6 +57,8 @@ const (
 	settlePoll = 50 * time.Millisecond
 	// reportTime is how long a worker waits for a sender that does not ask for the outcome of its job, or take it back.
 	reportTime = 10 * time.Second
+	// takeBackTime is how long a worker waits for a sender to begin taking its unfinished jobs back.
+	takeBackTime = 2 * time.Second
 	// reasonTime lets a sender fetch the error text of a failure that it has just learned of.
 	reasonTime = 300 * time.Millisecond
 )
@@ -72,7 +74,8 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 		w.n.outboxes.Flusher.FlushFinished(ctx, deadline)
 	}()
 	defer func() { <-flushed }()
-	lastSending := time.Now()
+	began := time.Now()
+	lastSending := began
 	var lastUnreported time.Time
 	for await.Sleep(ctx, settlePoll) {
 		jobs, err := w.Jobs()
@@ -83,6 +86,8 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 			lastSending = time.Now()
 		case jobs.Unreported+jobs.Withdrawn+jobs.Returned > 0 && time.Since(lastSending) < reportTime:
 			lastUnreported = time.Now()
+		case jobs.Unfinished > 0 && time.Since(began) < takeBackTime:
+			continue
 		case time.Since(lastUnreported) >= reasonTime && isClosed(flushed):
 			return
 		}
@@ -109,8 +114,12 @@ func (w Worker) CheckDisposable(ctx context.Context) error {
 	if !wouldLose {
 		sentences = nil
 	}
-	if jobs, _ := w.Jobs(); jobs.Returned > 0 { // LeftBehind has reported an unreadable inbox
-		sentences = append(sentences, fmt.Sprintf("jobs that their sender could not take back: %d", jobs.Returned))
+	jobs, err := w.Jobs()
+	if err != nil {
+		sentences = append(sentences, "cannot count the jobs: "+err.Error())
+	}
+	if unconfirmed := jobs.Returned + jobs.Withdrawn; unconfirmed > 0 {
+		sentences = append(sentences, fmt.Sprintf("jobs that their sender could not take back: %d", unconfirmed))
 	}
 	for _, b := range w.n.outboxes.Flusher.Backlogs() {
 		if !b.IsDelivered() || b.Retained > 0 {

@@ -178,7 +178,7 @@ func (w *worker) isBusySince(t time.Time) bool {
 	return err != nil || jobs.Unfinished+jobs.Sending > 0
 }
 
-// drain announces the stop. A failure does no harm, because the senders also avoid a worker whose `each` has stopped.
+// drain announces the stop. After a failure, the senders still avoid the worker, because its `each` has stopped.
 func (w *worker) drain(ctx context.Context, cause error) {
 	if errors.Is(cause, errIdle) {
 		w.cfg.Notify(fmt.Sprintf("stopping: there was no job for %s", w.cfg.IdleExit))
