@@ -1647,6 +1647,7 @@ components:
         failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
+        invites_workers: { type: boolean, description: 'Set if the cluster has an invitation for workers, so that it may be without collectors.' }
     ClusterBacklog:
       description: 'Sums up the jobs that all members and sites have for one cluster. A site counts as of its last report.'
       type: object
@@ -1689,6 +1690,7 @@ components:
         failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
+        invites_workers: { type: boolean, description: 'Set if the cluster has an invitation for workers, so that it may be without collectors.' }
         backlog: { $ref: '#/components/schemas/ClusterBacklog' }
     Clusters:
       description: 'The response to GET /v1/clusters: this node''s copy of the table.'

@@ -22,6 +22,7 @@ var (
 var notSettings = []string{
 	"network.key", "network.snap", "network.yaml", // files
 	"sync_interval: always", // NATS
+	"volumes: [/var/tmp]",   // Compose
 }
 
 // unknownSettings returns the settings that a page quotes and that are not among the known paths. Running text may
