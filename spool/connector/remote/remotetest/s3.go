@@ -109,7 +109,7 @@ func Versity(t testing.TB, root string) *Server { return versity(t, root) }
 
 // VersityWithoutXattrs is Versity for a file system that may lack extended attributes, such as tmpfs.
 func VersityWithoutXattrs(t testing.TB, root string) *Server {
-	return versity(t, root, "--connector", t.TempDir())
+	return versity(t, root, "--sidecar", t.TempDir())
 }
 
 func versity(t testing.TB, root string, options ...string) *Server {
