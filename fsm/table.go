@@ -79,7 +79,7 @@ type Cluster struct {
 	// Partial is set at a site that was sent only its own collectors of the cluster. It is never set in
 	// the replicated state, and it is not stored.
 	Partial bool
-	// InvitesWorkers tells a site what a member reads from the grants; see [Table.InvitesWorkers]. Like Partial, it is
+	// InvitesWorkers is set at a site, which lacks the grants of workers; see [Table.InvitesWorkers]. Like Partial, it is
 	// neither replicated nor stored.
 	InvitesWorkers bool
 }

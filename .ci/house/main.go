@@ -35,7 +35,7 @@ func main() {
 	}
 }
 
-// checkAll returns the violations in single files, and then those of types, which span files.
+// checkAll returns the violations in single files, and then the violations of types, which span files.
 func checkAll(tree fs.FS) ([]string, error) {
 	inFiles, err := check(tree)
 	if err != nil {

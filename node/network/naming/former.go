@@ -12,7 +12,7 @@ import (
 )
 
 // maxFormerCollectors bounds the records of former collectors. Beyond it, the oldest go by their ids again,
-// beginning with those of workers.
+// beginning with the collectors of workers.
 const maxFormerCollectors = 4096
 
 // FormerCollector is a node's record of a collector that has left the table. Queues, dead letters, pauses and

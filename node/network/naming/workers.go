@@ -14,7 +14,7 @@ import (
 
 // This file forgets the workers of the command work, of which a pool may see any number.
 
-// isWorkerName reports whether a name is that of a worker. It needs no grant, which a client node's table lacks.
+// isWorkerName reports whether a name belongs to a worker. It needs no grant, which a client node's table lacks.
 func isWorkerName(name, nodeID string) bool {
 	return strings.HasSuffix(name, fsm.WorkerName("", nodeID))
 }

@@ -177,7 +177,7 @@ func (r *runner) claimFound(path string) (*input, error) {
 	return r.store.claim(r.store.root, path, path, 1, 0)
 }
 
-// acceptFile tells the finder that every file is wanted, whatever its name.
+// acceptFile makes the finder accept every file, whatever its name.
 func acceptFile(f intake.File) intake.File {
 	f.To = []intake.Recipient{{Queue: journalDir}}
 	f.Verdict = intake.Verdict{Decision: intake.Send}

@@ -44,7 +44,7 @@ func (c *Comparison) measureSmall(ctx context.Context) ([][]string, error) {
 	return rows, nil
 }
 
-// measureLong compares the time for jobs of one second with that of the ideal pool.
+// measureLong compares the time for jobs of one second with the ideal pool's time.
 func (c *Comparison) measureLong(ctx context.Context, place string, roundTrip time.Duration) ([][]string, error) {
 	jobs := c.scaled(longJobs)
 	ideal := float64(jobs / len(workerNames))
