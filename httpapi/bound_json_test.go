@@ -91,6 +91,8 @@ func populate(v reflect.Value, length int) {
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
 		v.SetInt(1)
+	case reflect.Float64:
+		v.SetFloat(1)
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		populate(v.Elem(), length)
@@ -110,19 +112,31 @@ func populate(v reflect.Value, length int) {
 
 // A site sends the result of Bounded, in every release. No release has had higher limits than this one.
 func TestLargestReportFits(t *testing.T) {
+	for _, kind := range []Kind{KindOutbox, KindInbox} {
+		t.Run(string(kind), func(t *testing.T) { testLargestReportFits(t, kind) })
+	}
+}
+
+func testLargestReportFits(t *testing.T, kind Kind) {
 	var report SiteReport
 	populate(reflect.ValueOf(&report).Elem(), MaxReportList)
 	step := message.Part{Step: &message.Command{Root: true, Collector: &message.Subject{ID: "a"}}}
 	report.Detail = &message.Detail{Node: "a", Cause: "a", Local: true, Windows: true, Remedy: slices.Repeat(message.Text{step}, maxSiteParts)}
 	report.Reason = strings.Repeat("<", maxSiteText)
 	for i := range report.Spools {
-		report.Spools[i].Kind = KindOutbox
+		report.Spools[i].Kind = kind
 		report.Spools[i].SiteState = report.SiteState
 	}
 	report.OwnOptions = map[string][]string{}
+	var stages []Stage
 	for i := range MaxReportList {
 		report.OwnOptions[fmt.Sprint(i)] = strings.Split("abcdefgh", "")
+		var stage Stage
+		populate(reflect.ValueOf(&stage).Elem(), MaxReportList)
+		stage.Cluster = fmt.Sprint(i)
+		stages = append(stages, stage)
 	}
+	report.Jobs = SiteStagesOf(stages)
 	report.FixedOptions = map[string]map[string]string{}
 	for i := range maxSiteSpools * maxSiteFixed {
 		scope := fmt.Sprint(i / maxSiteFixed)
@@ -141,7 +155,7 @@ func TestLargestReportFits(t *testing.T) {
 	if err != nil || !slices.Equal(got, sent) {
 		t.Errorf("%d of %d bytes are left: %v", len(got), len(sent), err)
 	}
-	if entries := strings.Count(string(sent), ",") + strings.Count(string(sent), "{") + strings.Count(string(sent), "["); entries > MaxJSONEntries*9/16 {
+	if entries := strings.Count(string(sent), ",") + strings.Count(string(sent), "{") + strings.Count(string(sent), "["); entries > MaxJSONEntries/2 {
 		t.Errorf("a report has up to %d entries, which leaves too few for the fields of later versions", entries)
 	}
 }

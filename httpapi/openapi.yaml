@@ -2895,7 +2895,7 @@ components:
         retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
-        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs for at most 32 clusters. Version 0.10.0 and older omit it.' }
+        jobs: { $ref: '#/components/schemas/SiteStages' }
     SiteRetained:
       description: 'Counts the retained files in a `SiteReport`.'
       type: object
@@ -2959,6 +2959,13 @@ components:
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'Has at most 5 reasons. If the site has more, the last has the kind other and counts the rest.' }
         work: { $ref: '#/components/schemas/Work' }
         clusters: { type: array, items: { type: string }, description: 'Has at most 4 clusters that the rules of an outbox name. It is set only if a worker writes to the outbox.' }
+    SiteStages:
+      description: 'Has the stages of a `SiteReport` by field, which takes fewer JSON entries than a list of objects.'
+      type: object
+      properties:
+        unfinished: { type: object, additionalProperties: { type: integer }, description: 'by cluster; it has all clusters of the site' }
+        failed: { type: object, additionalProperties: { type: integer }, description: 'by cluster' }
+        at_least: { type: array, items: { type: string }, description: 'the clusters whose files are not all counted or routed yet' }
     SitesChanged:
       description: 'The response to POST /v1/sites/rights.'
       type: object
@@ -3138,7 +3145,7 @@ components:
         retained: { $ref: '#/components/schemas/SiteRetained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
-        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs for at most 32 clusters. Version 0.10.0 and older omit it.' }
+        jobs: { $ref: '#/components/schemas/SiteStages' }
         serial: { type: string, description: 'chosen by the site' }
         at: { type: string, format: date-time, description: 'when a member received the report' }
     Subject:

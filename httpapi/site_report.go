@@ -70,8 +70,8 @@ type SiteReport struct {
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
 	Sends  []SiteQueue `json:"sends,omitempty"` // at most 32
-	// Stages has the jobs for at most 32 clusters. Version 0.10.0 and older omit it.
-	Stages []Stage `json:"stages,omitempty"`
+	// Jobs has the site's jobs for at most 32 clusters. Version 0.10.0 and older omit it.
+	Jobs SiteStages `json:"jobs,omitzero"`
 }
 
 // SiteState has the counts and the condition of a site, or of one of its spools.
@@ -115,7 +115,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out.Windows = r.Windows
 	out.FixedOptions = boundedFixedOptions(r.FixedOptions)
 	out.Reach = r.Reach.bounded()
-	out.Stages = boundedStages(r.Stages)
+	out.Jobs = SiteStagesOf(boundedStages(r.Jobs.List()))
 	for _, id := range r.UnlistedRevocations {
 		if len(out.UnlistedRevocations) < MaxUnlistedRevocations && fsm.CheckIdent(id) == nil {
 			out.UnlistedRevocations = append(out.UnlistedRevocations, id)
@@ -129,14 +129,7 @@ func (r SiteReport) Bounded() SiteReport {
 	}
 	for _, s := range r.Spools {
 		if len(out.Spools) < maxSiteSpools && (s.Kind == KindOutbox || s.Kind == KindInbox) {
-			out.Spools = append(out.Spools, SiteSpool{
-				Name:        boundedText(s.Name, maxSiteName),
-				Kind:        s.Kind,
-				SiteState:   s.SiteState.bounded(),
-				SiteAccount: s.SiteAccount.bounded(),
-				Work:        s.Work.bounded(),
-				Clusters:    boundedNames(s.Clusters[:min(len(s.Clusters), maxSiteRoutes)]),
-			})
+			out.Spools = append(out.Spools, s.bounded())
 		}
 	}
 	for _, q := range r.Sends {
@@ -144,6 +137,18 @@ func (r SiteReport) Bounded() SiteReport {
 			out.Sends = append(out.Sends, SiteQueue{Cluster: q.Cluster, Queued: min(max(q.Queued, 0), maxSiteFiles)})
 		}
 	}
+	return out
+}
+
+// bounded also drops the fields that the spool's kind does not have.
+func (s SiteSpool) bounded() SiteSpool {
+	out := SiteSpool{Name: boundedText(s.Name, maxSiteName), Kind: s.Kind, SiteState: s.SiteState.bounded()}
+	if s.Kind == KindInbox {
+		out.Work = s.Work.bounded()
+		return out
+	}
+	out.SiteAccount = s.SiteAccount.bounded()
+	out.Clusters = boundedNames(s.Clusters[:min(len(s.Clusters), maxSiteRoutes)])
 	return out
 }
 

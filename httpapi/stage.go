@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"context"
+	"maps"
 	"net/url"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
@@ -56,6 +58,44 @@ type ClusterWithBacklog struct {
 // ClusterWithBacklog is like [Client.Cluster], and adds the jobs that the network has for the cluster.
 func (c *Client) ClusterWithBacklog(ctx context.Context, name string) (ClusterWithBacklog, error) {
 	return get[ClusterWithBacklog](ctx, c, "/v1/clusters/"+url.PathEscape(name))
+}
+
+// SiteStages has the stages of a [SiteReport] by field, which takes fewer JSON entries than a list of objects.
+type SiteStages struct {
+	Unfinished map[string]int `json:"unfinished,omitempty"` // by cluster; it has all clusters of the site
+	Failed     map[string]int `json:"failed,omitempty"`     // by cluster
+	AtLeast    []string       `json:"at_least,omitempty"`   // the clusters whose files are not all counted or routed yet
+}
+
+// SiteStagesOf returns the stages of distinct clusters for a report.
+func SiteStagesOf(stages []Stage) SiteStages {
+	if len(stages) == 0 {
+		return SiteStages{}
+	}
+	out := SiteStages{Unfinished: map[string]int{}, Failed: map[string]int{}}
+	for _, s := range stages {
+		out.Unfinished[s.Cluster] = s.Unfinished
+		if s.Failed != 0 {
+			out.Failed[s.Cluster] = s.Failed
+		}
+		if s.AtLeast {
+			out.AtLeast = append(out.AtLeast, s.Cluster)
+		}
+	}
+	return out
+}
+
+// List is the inverse of [SiteStagesOf]. The stages are sorted by cluster.
+func (s SiteStages) List() (stages []Stage) {
+	for _, cluster := range slices.Sorted(maps.Keys(s.Unfinished)) {
+		stages = append(stages, Stage{
+			Cluster:    cluster,
+			Unfinished: s.Unfinished[cluster],
+			Failed:     s.Failed[cluster],
+			AtLeast:    slices.Contains(s.AtLeast, cluster),
+		})
+	}
+	return stages
 }
 
 func boundedStages(all []Stage) (out []Stage) {

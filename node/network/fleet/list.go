@@ -228,7 +228,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.Backlog = r.Files
 	s.Dead = r.Dead
 	s.Sends = slices.Clone(r.Sends)
-	s.Stages = slices.Clone(r.Stages)
+	s.Stages = r.Jobs.List()
 	s.Managed = r.Managed
 	s.Unopened = slices.Clone(r.Unopened)
 	s.Overridden = slices.Clone(r.Overridden)

@@ -36,7 +36,7 @@ func (p *Poller) sendFarewell(ctx context.Context, c *httpapi.Client, left Remai
 	report.SiteState = left.state(report.OldestS)
 	report.Spools = nil
 	report.Sends = nil
-	report.Stages = nil
+	report.Jobs = httpapi.SiteStages{}
 	_, err := c.Watch(ctx, httpapi.Watch{
 		Site:   p.nodeID,
 		Tag:    httpapi.SiteTagPrefix + "0", // any tag permits a report

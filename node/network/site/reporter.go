@@ -247,7 +247,7 @@ func sizeOf(report httpapi.SiteReport) int {
 
 // sameReport reports whether b is what a becomes when nothing but time passes. It ignores retained files.
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
-	sameFiles := sameActivity(a, b, elapsed) && slices.EqualFunc(a.Stages, b.Stages, similarStage)
+	sameFiles := sameActivity(a, b, elapsed) && slices.EqualFunc(a.Jobs.List(), b.Jobs.List(), similarStage)
 	return sameNode(a, b) && sameManagement(a, b) && sameFiles
 }
 
@@ -380,7 +380,7 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	for _, cluster := range slices.Sorted(maps.Keys(queued)) {
 		r.Sends = append(r.Sends, httpapi.SiteQueue{Cluster: cluster, Queued: queued[cluster]})
 	}
-	r.Stages = stagesOf(spools)
+	r.Jobs = httpapi.SiteStagesOf(stagesOf(spools))
 	return r.Bounded()
 }
 

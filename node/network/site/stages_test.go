@@ -29,7 +29,7 @@ func TestLargeChangesOfJobsAreReported(t *testing.T) {
 			}
 			return outboxWithJobs(tc.then)
 		})
-		if got := d.last.Stages[0].Unfinished; got != tc.want {
+		if got := d.last.Jobs.List()[0].Unfinished; got != tc.want {
 			t.Errorf("%+v: reported %d", tc, got)
 		}
 	}
@@ -46,7 +46,7 @@ func TestOtherClusterAndEndOfCountingAreNews(t *testing.T) {
 
 func TestReportSumsUpTheJobsOfAllOutboxes(t *testing.T) {
 	report := ReportOf(httpapi.Status{}, slices.Concat(outboxWithJobs(3), outboxWithJobs(4)))
-	if want := []httpapi.Stage{{Cluster: "work", Unfinished: 7}}; !slices.Equal(report.Stages, want) {
-		t.Errorf("got %+v", report.Stages)
+	if want := []httpapi.Stage{{Cluster: "work", Unfinished: 7}}; !slices.Equal(report.Jobs.List(), want) {
+		t.Errorf("got %+v", report.Jobs.List())
 	}
 }
