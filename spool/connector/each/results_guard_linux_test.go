@@ -126,6 +126,37 @@ func TestStreamThatCannotBeRevokedAtOnceIsPublishedOnce(t *testing.T) {
 	wantFiles(t, "staged", glob(w.out, stageDir, "*", "*"))
 }
 
+func TestShareThatIsMountedAgainDuringARevocationIsReopened(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, `echo x`)
+	w.cfg.Out = w.out
+	oldMount := disktest.New(t)
+	newMount := disktest.New(t)
+	var isCommitted, isStale atomic.Bool
+	w.cfg.seams.open = func(path string) (disk.Dir, error) {
+		if isStale.Load() {
+			return newMount.Open(path)
+		}
+		return oldMount.Open(path)
+	}
+	oldMount.FailWhen(func(op disktest.Op) error {
+		if opOn("rename", partSuffix)(op) {
+			isCommitted.Store(true)
+		}
+		if isCommitted.Load() && isStageSync(op) {
+			isStale.Store(true)
+		}
+		if isStale.Load() && strings.HasPrefix(op.Dir, w.out) {
+			return syscall.ESTALE
+		}
+		return nil
+	})
+	w.put("a")
+	w.runUntil("a again", "a done")
+	wantFiles(t, "outbox", tree(t, w.out), "a=x")
+	wantFiles(t, "staged", glob(w.out, stageDir, "*", "*"))
+}
+
 // A power cut could otherwise leave some of the results under the complete name.
 func TestRevokedResultsAreDurablyIncompleteBeforeTheirRemoval(t *testing.T) {
 	t.Parallel()
