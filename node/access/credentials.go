@@ -186,6 +186,9 @@ func (cc *clientCredentials) certificateErr() error {
 	}
 	cc.mu.Lock()
 	defer cc.mu.Unlock()
+	if cc.HasCertificate(cc.Now()) { // a renewal has ended meanwhile
+		return nil
+	}
 	if cc.renewErr != nil {
 		return fmt.Errorf("this node has no certificate: %w", cc.renewErr)
 	}

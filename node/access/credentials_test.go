@@ -95,3 +95,26 @@ func TestExpiredTokenExplainsTheMissingCertificate(t *testing.T) {
 		}
 	}
 }
+
+func TestCertificateThatArrivesDuringTheCheckHasNotExpired(t *testing.T) {
+	t.Parallel()
+	ring := mustOpenMember(t).guard.Ring()
+	token := keyring.Token{Holder: "shop", Scopes: []string{"send:sales"}, Expires: time.Now().Add(time.Hour)}
+	text := ring.Sign(&token, keyring.KeyID{})
+	for range 20 {
+		cc := mustStartSite(t, mustWriteSite(t, siteFiles{"token": text}))
+		issued, err := ring.Issue(cc.key.Public(), token, time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		installed := make(chan error, 1)
+		go func() { installed <- cc.installRenewal(Certified{Credentials: issued}) }()
+		err = cc.certificateErr()
+		for err != nil && strings.Contains(err.Error(), "no server has responded yet") {
+			err = cc.certificateErr()
+		}
+		if err := errors.Join(err, <-installed); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
