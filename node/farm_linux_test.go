@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
 )
 
 const (
@@ -158,6 +160,46 @@ func TestWorkersTokenPermitsOnlyItsClusters(t *testing.T) {
 		table, _ := f.hub.network.Table()
 		if c := w.Worker().Registration(); c.OK() || len(table.Clusters["other"].Collectors) > 0 {
 			t.Errorf("the registration is %+v, and the cluster is %+v", c, table.Clusters["other"])
+		}
+	})
+}
+
+// awaitJobs polls often enough to see each step of a withdrawal.
+func (w *farmWorker) awaitJobs(what string, isReached func(receiving.Jobs) bool) {
+	w.farm.t.Helper()
+	for start := time.Now(); ; time.Sleep(10 * time.Millisecond) {
+		jobs, err := w.Worker().Jobs()
+		w.farm.must(err)
+		if isReached(jobs) {
+			return
+		}
+		if time.Since(start) > time.Minute {
+			w.farm.t.Fatalf("no %s job: %+v", what, jobs)
+		}
+	}
+}
+
+// A sender withdraws a job before it verifies its own copy. For a large job, that takes as long as this cut.
+func TestStoppingWorkerKeepsAWithdrawnJobUntilItsSenderConfirms(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w := f.startWorkers("laptop")[0]
+		f.submit(2)
+		w.awaitJobs("waiting", func(jobs receiving.Jobs) bool { return jobs.Unfinished == 2 })
+		f.Host("laptop").SetDelay(100 * time.Millisecond)
+		w.stopEach()
+		f.must(w.Worker().SetDraining(t.Context(), true))
+		w.awaitJobs("withdrawn", func(jobs receiving.Jobs) bool { return jobs.Withdrawn > 0 })
+		f.Isolate("laptop")
+		if err := w.Worker().CheckDisposable(t.Context()); !errors.Is(err, ErrOnlyCopies) {
+			t.Errorf("during the withdrawal: %v", err)
+		}
+
+		time.AfterFunc(reportTime+5*time.Second, f.Heal)
+		w.Worker().Settle(t.Context(), time.Now().Add(2*time.Minute))
+		if err := w.Worker().CheckDisposable(t.Context()); err != nil {
+			t.Errorf("after the stop: %v", err)
 		}
 	})
 }

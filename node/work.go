@@ -75,16 +75,16 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 	}()
 	defer func() { <-flushed }()
 	began := time.Now()
-	lastSending := began
+	lastTransfer := began
 	var lastUnreported time.Time
 	for await.Sleep(ctx, settlePoll) {
 		jobs, err := w.Jobs()
 		switch {
 		case err != nil, w.Outage() != nil:
 			cancel()
-		case jobs.Sending > 0:
-			lastSending = time.Now()
-		case jobs.Unreported+jobs.Withdrawn+jobs.Returned > 0 && time.Since(lastSending) < reportTime:
+		case jobs.Sending+jobs.Withdrawn > 0: // a sender may need minutes to verify or move a large job
+			lastTransfer = time.Now()
+		case jobs.Unreported+jobs.Returned > 0 && time.Since(lastTransfer) < reportTime:
 			lastUnreported = time.Now()
 		case jobs.Unfinished > 0 && time.Since(began) < takeBackTime:
 			continue
