@@ -30,7 +30,7 @@ Cases:
 
 --runs applies to small, start and idle. --scale reduces the jobs of small, lan
 and distant. A quick check:
-  sudo bin/bucket-compare farm --runs 1 --scale 0.1 --workers 10 --replacements 2
+  sudo bin/bucket-compare farm --runs 1 --scale 0.1 --workers 10 --replacements 2 --rest 0
 `
 
 // Comparison holds the flags of the subcommand.
@@ -40,6 +40,7 @@ type Comparison struct {
 	workers       int
 	replacements  int
 	failoverAfter time.Duration
+	rest          time.Duration
 }
 
 // Parse defines the subcommand's flags, and sets c from args.
@@ -49,6 +50,7 @@ func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
 	flags.IntVar(&c.workers, "workers", 100, "number of workers in the case replace")
 	flags.IntVar(&c.replacements, "replacements", 10, "how often the case replace replaces all workers")
 	flags.DurationVar(&c.failoverAfter, "failover-after", 3*time.Second, "the pool's failover_after in the case replace")
+	flags.DurationVar(&c.rest, "rest", 5*time.Minute, "how long the member is idle before the last row of the case replace")
 	if err := c.Options.Parse(flags, args); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func (m *member) startWorkers(count int, wrapper ...string) ([]*process, error) 
 	for range count {
 		line := slices.Concat(wrapper, []string{m.relay, "work", "farm.invite", "--dir", m.Path(dir)})
 		cmd := m.Command(m.workerHost, line[0], line[1:]...)
-		worker, err := startProcess(m.Workspace, "work", m.withJob(cmd))
+		worker, err := startProcess(m.Workspace, fmt.Sprint(dir, "/work-", m.started), m.withJob(cmd))
 		if err != nil {
 			return nil, err
 		}

@@ -3,6 +3,7 @@
 package farm
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -18,7 +19,7 @@ import (
 type process struct {
 	cmd         *exec.Cmd
 	isSignalled atomic.Bool
-	exited      chan error // receives the result of Wait
+	exited      chan error // receives the result of Wait, with the last line of output after a failure
 }
 
 // startProcess starts cmd, and appends its output to the file name.log.
@@ -36,6 +37,9 @@ func startProcess(w *harness.Workspace, name string, cmd *exec.Cmd) (*process, e
 	p := &process{cmd: cmd, exited: make(chan error, 1)}
 	w.Go(func() error {
 		err := cmd.Wait()
+		if err != nil {
+			err = fmt.Errorf("%w: %s", err, lastLine(log.Name()))
+		}
 		p.exited <- err
 		if !p.isSignalled.Load() {
 			return errors.Join(fmt.Errorf("%s exited", name), err)
@@ -44,6 +48,12 @@ func startProcess(w *harness.Workspace, name string, cmd *exec.Cmd) (*process, e
 		return nil
 	})
 	return p, nil
+}
+
+func lastLine(path string) string {
+	text, _ := os.ReadFile(path) // an unreadable log counts as empty
+	text = bytes.TrimSpace(text)
+	return string(text[bytes.LastIndexByte(text, '\n')+1:])
 }
 
 func (p *process) signal(s syscall.Signal) error {

@@ -81,7 +81,14 @@ func (r *replacement) run(c *Comparison) error {
 	if err := r.stopAll(); err != nil {
 		return err
 	}
-	return r.record("All workers stopped")
+	if err := r.record("All workers stopped"); err != nil || c.rest <= 0 {
+		return err
+	}
+	fmt.Fprintln(os.Stderr, "resting for", c.rest)
+	if err := r.Sleep(c.rest); err != nil {
+		return err
+	}
+	return r.record(fmt.Sprintf("%.0f s later", c.rest.Seconds()))
 }
 
 func (r *replacement) startGeneration(count int) (err error) {
