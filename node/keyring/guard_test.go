@@ -147,7 +147,7 @@ func TestThreatOutsiderPacketIsDropped(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, plain, ok)
 		}
 	}
-	if sealed := g.SealFor(packet, netip.MustParseAddrPort("10.0.0.2:10090")); bytes.Contains(sealed, []byte("n1")) {
+	if sealed := g.SealFor(packet, netip.MustParseAddrPort("10.0.0.2:10090")); bytes.Contains(sealed, packet) {
 		t.Errorf("a packet to an unknown peer was not encrypted: %q", sealed)
 	}
 }
