@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
@@ -200,6 +201,63 @@ func TestStoppingWorkerKeepsAWithdrawnJobUntilItsSenderConfirms(t *testing.T) {
 		w.Worker().Settle(t.Context(), time.Now().Add(2*time.Minute))
 		if err := w.Worker().CheckDisposable(t.Context()); err != nil {
 			t.Errorf("after the stop: %v", err)
+		}
+	})
+}
+
+func (w *farmWorker) hasJob() bool {
+	jobs, err := w.Worker().Jobs()
+	w.farm.must(err)
+	return jobs.Unfinished > 0
+}
+
+// settleAndCheck fails the test unless the senders take all jobs from a draining worker before it leaves.
+func (w *farmWorker) settleAndCheck() {
+	t := w.farm.t
+	t.Helper()
+	w.Worker().Settle(t.Context(), time.Now().Add(time.Minute))
+	if jobs, err := w.Worker().Jobs(); err != nil || jobs != (receiving.Jobs{}) {
+		t.Errorf("after the stop, the worker has the jobs %+v (%v)", jobs, err)
+	}
+	w.farm.must(w.Worker().CheckDisposable(t.Context()))
+}
+
+func TestStoppingWorkerWaitsForASlowSenderToTakeItsJobs(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w := f.startWorkers("laptop")[0]
+		f.submit(2)
+		w.awaitJobs("waiting", func(jobs receiving.Jobs) bool { return jobs.Unfinished == 2 })
+		w.stopEach()
+		f.Isolate("laptop")
+		time.AfterFunc(reportTime/3, f.Heal)
+		f.must(f.hub.adminClient().DrainSite(t.Context(), w.nodeID, true))
+		w.settleAndCheck()
+	})
+}
+
+// Workers often stop together. A move to one that has just vanished would last for failover_after.
+func TestStoppingWorkerDoesNotWaitForAnotherWorker(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w, other := f.startWorkers("laptop")[0], f.startWorkers("desktop")[0]
+		f.submit(4)
+		f.awaitResults(time.Minute)
+		f.submit(1)
+		nodetest.Within(t, time.Minute, "the job at a worker", func() (bool, string) { return w.hasJob() || other.hasJob(), "" })
+		if other.hasJob() {
+			w, other = other, w
+		}
+		time.Sleep(farmJobTime / 2)
+		f.Isolate(other.name)
+		f.must(w.Worker().SetDraining(t.Context(), true))
+		w.stopEach()
+		began := time.Now()
+		w.settleAndCheck()
+		if d := time.Since(began); d > reportTime/2 {
+			t.Errorf("the stop took %s", d)
 		}
 	})
 }

@@ -57,8 +57,6 @@ const (
 	settlePoll = 50 * time.Millisecond
 	// reportTime is how long a worker waits for a sender that does not ask for the outcome of its job, or take it back.
 	reportTime = 10 * time.Second
-	// takeBackTime is how long a worker waits for a sender to begin taking its unfinished jobs back.
-	takeBackTime = 2 * time.Second
 	// reasonTime lets a sender fetch the error text of a failure that it has just learned of.
 	reasonTime = 300 * time.Millisecond
 )
@@ -74,8 +72,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 		w.n.outboxes.Flusher.FlushFinished(ctx, deadline)
 	}()
 	defer func() { <-flushed }()
-	began := time.Now()
-	lastTransfer := began
+	lastTransfer := time.Now()
 	var lastUnreported time.Time
 	for await.Sleep(ctx, settlePoll) {
 		jobs, err := w.Jobs()
@@ -86,7 +83,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 			lastTransfer = time.Now()
 		case jobs.Unreported+jobs.Returned > 0 && time.Since(lastTransfer) < reportTime:
 			lastUnreported = time.Now()
-		case jobs.Unfinished > 0 && time.Since(began) < takeBackTime:
+		case jobs.Unfinished > 0 && time.Since(lastTransfer) < reportTime:
 			continue
 		case time.Since(lastUnreported) >= reasonTime && isClosed(flushed):
 			return

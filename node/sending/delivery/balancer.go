@@ -172,7 +172,7 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 			continue
 		}
 		for _, offer := range balance.Offers(workers, i, cl.failoverAfter) {
-			if views[offer.Donor].held == 0 {
+			if views[offer.Donor].held == 0 || views[offer.Donor].givesBack(offer.Reach) {
 				continue
 			}
 			donor := workers[offer.Donor]

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -168,13 +169,21 @@ func (w *worker) giveBack(b *jobBatch, action spool.WorkerAction) {
 	w.addFollowUps(followUp, b.idsOf(intact))
 }
 
-// startGiveBacks empties the limited workers that drain. Their files belong with the sender if no move has taken them.
+// isLeaving reports whether the worker is limited and drains.
+func (v workerView) isLeaving() bool { return v.IsLimited() && v.IsDraining }
+
+// givesBack reports whether startGiveBacks takes the files with this reach from the worker. A move would keep the worker
+// waiting for the taker, which may be vanishing too.
+func (v workerView) givesBack(reach balance.Reach) bool {
+	return v.isLeaving() && (reach == balance.Unread || reach == balance.Retries)
+}
+
+// startGiveBacks empties the limited workers that drain.
 func startGiveBacks(cl clusterView, views []workerView) {
 	for i, v := range views {
 		isReachable := v.isCurrent && !v.respondingSince.IsZero() && !v.hasFollowUps
 		hasWaiting := v.held > 0 && v.Unread+v.Retrying > 0
-		isLeaving := v.IsLimited() && v.IsDraining
-		if !isLeaving || !isReachable || !hasWaiting {
+		if !v.isLeaving() || !isReachable || !hasWaiting {
 			continue
 		}
 		action := spool.WorkerWithdraw
