@@ -62,15 +62,21 @@ func NewServer(h http.Handler, limits Limits, logger *slog.Logger) *http.Server 
 	}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
-	return &http.Server{
+	var unused unusedConns
+	server := &http.Server{
 		Handler:           h,
 		ReadHeaderTimeout: limits.ReadHeaderTimeout,
 		IdleTimeout:       limits.IdleTimeout,
 		MaxHeaderBytes:    limits.MaxHeaderBytes,
 		Protocols:         protocols,
-		ConnState:         trackIdle,
 		ErrorLog:          slog.NewLogLogger(logger.Handler(), slog.LevelWarn),
 	}
+	server.ConnState = func(conn net.Conn, state http.ConnState) {
+		trackIdle(conn, state)
+		unused.track(conn, state)
+	}
+	server.RegisterOnShutdown(unused.close)
+	return server
 }
 
 const (
