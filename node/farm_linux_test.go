@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -259,5 +260,42 @@ func TestStoppingWorkerDoesNotWaitForAnotherWorker(t *testing.T) {
 		if d := time.Since(began); d > reportTime/2 {
 			t.Errorf("the stop took %s", d)
 		}
+	})
+}
+
+// The sender does not know of this drain, as if it had assigned the job before.
+func TestStoppingWorkerRejectsAnAssignedJob(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w := f.startWorkers("laptop")[0]
+		w.stopEach()
+		f.must(w.Worker().SetDraining(t.Context(), true))
+		f.must(f.hub.adminClient().DrainSite(t.Context(), w.nodeID, false))
+		f.submit(1)
+		time.Sleep(reportTime)
+		if w.hasJob() {
+			t.Error("the worker has accepted the job")
+		}
+		f.startWorkers("desktop")
+		f.awaitResults(time.Minute)
+	})
+}
+
+func TestStoppingWorkerWaitsForAnUploadInFlight(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w := f.startWorkers("laptop")[0]
+		f.Host("laptop").SetDelay(100 * time.Millisecond)
+		content := make([]byte, 8<<20)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(content)
+		mustDrop(t, f.hub.dir, "work.large", string(content))
+		w.awaitJobs("arriving", func(jobs receiving.Jobs) bool { return jobs.Receiving > 0 })
+		f.Isolate("laptop")
+		time.AfterFunc(reportTime/5, f.Heal)
+		w.stopEach()
+		f.must(f.hub.adminClient().DrainSite(t.Context(), w.nodeID, true))
+		w.settleAndCheck()
 	})
 }

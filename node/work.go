@@ -42,11 +42,12 @@ func (w Worker) Outage() error { return w.n.network.Outage() }
 // Jobs counts the files in the inboxes. It reads the disk.
 func (w Worker) Jobs() (receiving.Jobs, error) { return w.n.inboxes.Jobs() }
 
-// SetDraining asks the senders to assign no more files to the node, or to do so again.
+// SetDraining asks the senders to assign no more files to the node, or to do so again. After a drain, the node rejects
+// new jobs until it is closed.
 func (w Worker) SetDraining(ctx context.Context, isDraining bool) error {
 	if isDraining {
 		w.n.state.SetPhase(status.Stopping)
-		w.n.inboxes.ForgetReturnedJobs()
+		w.n.inboxes.BeginLeaving()
 	}
 	return w.n.network.AtServer(ctx, func(ctx context.Context, server *httpapi.Client) error {
 		return server.DrainSite(ctx, w.n.id.Get().NodeID, isDraining)
@@ -83,7 +84,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) {
 			lastTransfer = time.Now()
 		case jobs.Unreported+jobs.Returned > 0 && time.Since(lastTransfer) < reportTime:
 			lastUnreported = time.Now()
-		case jobs.Unfinished > 0 && time.Since(lastTransfer) < reportTime:
+		case jobs.Receiving+jobs.Unfinished > 0 && time.Since(lastTransfer) < reportTime:
 			continue
 		case time.Since(lastUnreported) >= reasonTime && isClosed(flushed):
 			return

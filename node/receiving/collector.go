@@ -38,6 +38,7 @@ type role struct {
 	check     diskguard.Task    // runs checkLocked
 	retention retentionObserver // used only with `acknowledge: processed`
 	outcomes  openOutcomes      // used only with the option worker
+	isLeaving atomic.Bool       // see Inboxes.BeginLeaving
 	worker    transfer.Worker   // nil without the option `worker`
 	isClosing atomic.Bool
 

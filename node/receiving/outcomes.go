@@ -77,9 +77,11 @@ func (o *openOutcomes) isReturned(key string) bool {
 	return o.returned[spool.BareKey(key)]
 }
 
-// ForgetReturnedJobs resets [Jobs.Returned]. Before a worker drains, a move can fail for harmless reasons.
-func (in *Inboxes) ForgetReturnedJobs() {
+// BeginLeaving makes the inboxes with max_unfinished reject every new file, because a drain does not stop the files that a
+// sender has already assigned. It also resets [Jobs.Returned], because an earlier move may have failed for a harmless reason.
+func (in *Inboxes) BeginLeaving() {
 	for _, r := range in.all() {
+		r.isLeaving.Store(true)
 		r.outcomes.forgetReturned()
 	}
 }
@@ -98,6 +100,7 @@ func (o *openOutcomes) all() []string {
 
 // Jobs counts the files of a node's workers that keep it from leaving without a repeat.
 type Jobs struct {
+	Receiving  int // are being uploaded
 	Unfinished int // are unread, run, or wait for a retry
 	Sending    int // have results that are still in the outbox
 	Unreported int // have ended, and their senders have not asked yet
@@ -115,6 +118,7 @@ func (in *Inboxes) Jobs() (total Jobs, _ error) {
 		if err != nil {
 			return total, err
 		}
+		total.Receiving += jobs.Receiving
 		total.Unfinished += jobs.Unfinished
 		total.Sending += jobs.Sending
 		total.Unreported += jobs.Unreported
@@ -125,6 +129,7 @@ func (in *Inboxes) Jobs() (total Jobs, _ error) {
 }
 
 func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
+	jobs.Receiving = r.inbox.Load().Receiving() // first, so that a file that is published meanwhile is not missed
 	left, err := r.countLeft(nodeID)
 	if err != nil {
 		return jobs, err

@@ -72,6 +72,9 @@ func (l *unfinishedLimit) filesPerRefill() int {
 
 // admits implements inbox.Config.Admits. If the count fails, the inbox rejects the file with the real cause.
 func (r *role) admits(receiving int) bool {
+	if r.isLeaving.Load() {
+		return false
+	}
 	load, ok := r.worker.Load()
 	return !ok || load.Unread+load.Running+receiving < load.Limit
 }
