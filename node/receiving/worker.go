@@ -64,10 +64,10 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 			return report, err
 		}
 		if len(keys) > 0 {
-			report.States, err = box.Act(action, keys, !count.isServed)
-			if action == spool.WorkerRestore {
+			if action == spool.WorkerRestore { // first, so that countJobs does not miss a file that returns during the count
 				w.role.outcomes.restored(keys)
 			}
+			report.States, err = box.Act(action, keys, !count.isServed)
 			w.role.outcomes.answered(keys, report.States)
 		}
 		receiving := box.Receiving() // first, so that a file that is published meanwhile is not missed
