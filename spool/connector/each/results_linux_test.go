@@ -376,10 +376,9 @@ func TestEntriesAreListedInRounds(t *testing.T) {
 	wantFiles(t, "entries", got, want...)
 }
 
+// The fixture's waits are limits on real time, which this much work meets only on an idle machine.
 func TestJobMayLeave100000Results(t *testing.T) {
-	t.Parallel()
-	tier.Full(t)
-	tier.NoRace(t)
+	tier.Measured(t)
 	const n = 100_000
 	w := newResultsFixture(t, fmt.Sprintf("head -c %d /dev/zero | split -b 1 -d -a 6", n))
 	w.useOutbox()
