@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-compare/internal/harness"
@@ -17,7 +16,6 @@ import (
 const (
 	expiryFactor  = 10 // a killed worker leaves the table after this multiple of failover_after
 	jobsPerWorker = 3  // in each batch
-	exitKept      = 3  // the exit code of a worker that has kept its directory
 )
 
 // replacement is the trial in which all workers of a member are replaced again and again.
@@ -26,8 +24,6 @@ type replacement struct {
 	workers []*process
 	rows    [][]string // the member's footprint at each moment
 	faults  error      // the failures after which the trial continues
-	stopped int        // the workers that have received SIGTERM
-	kept    int        // the stopped workers that have kept their directory
 }
 
 // reportReplacements runs the case replace. After a failure, it prints the rows that it has.
@@ -51,7 +47,6 @@ func (c *Comparison) reportReplacements(ctx context.Context, stdout io.Writer) e
 		return fmt.Errorf("replace: %w", err)
 	}
 	fmt.Fprintf(stdout, "\nIn this single run, all %d jobs have their result. Repeated jobs left %d further results.\n", r.jobs, repeats)
-	fmt.Fprintf(stdout, "Of the %d workers that got SIGTERM, %d kept their directory and exited with 3.\n", r.stopped, r.kept)
 	return nil
 }
 
@@ -157,12 +152,7 @@ func (r *replacement) awaitExits(workers []*process) error {
 		if err := r.Await("a worker to stop", func() bool { return len(worker.exited) > 0 }); err != nil {
 			return err
 		}
-		r.stopped++
-		err := <-worker.exited
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == exitKept {
-			r.kept++
-			fmt.Fprintln(os.Stderr, err)
-		} else if err != nil {
+		if err := <-worker.exited; err != nil {
 			r.faults = errors.Join(r.faults, fmt.Errorf("worker after SIGTERM: %w", err))
 		}
 	}
