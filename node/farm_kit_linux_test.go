@@ -206,7 +206,7 @@ func (w *farmWorker) leave() {
 	t.Helper()
 	w.farm.must(w.Worker().SetDraining(t.Context(), true))
 	w.stopEach()
-	w.Worker().Settle(t.Context(), time.Now().Add(time.Minute))
+	w.farm.must(w.Worker().Settle(t.Context(), time.Now().Add(time.Minute)))
 	w.farm.must(w.Worker().Leave(t.Context()))
 	w.stop()
 }

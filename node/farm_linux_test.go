@@ -199,7 +199,7 @@ func TestStoppingWorkerKeepsAWithdrawnJobUntilItsSenderConfirms(t *testing.T) {
 		}
 
 		time.AfterFunc(reportTime+5*time.Second, f.Heal)
-		w.Worker().Settle(t.Context(), time.Now().Add(2*time.Minute))
+		f.must(w.Worker().Settle(t.Context(), time.Now().Add(2*time.Minute)))
 		if err := w.Worker().CheckDisposable(t.Context()); err != nil {
 			t.Errorf("after the stop: %v", err)
 		}
@@ -216,7 +216,7 @@ func (w *farmWorker) hasJob() bool {
 func (w *farmWorker) settleAndCheck() {
 	t := w.farm.t
 	t.Helper()
-	w.Worker().Settle(t.Context(), time.Now().Add(time.Minute))
+	w.farm.must(w.Worker().Settle(t.Context(), time.Now().Add(time.Minute)))
 	if jobs, err := w.Worker().Jobs(); err != nil || jobs != (receiving.Jobs{}) {
 		t.Errorf("after the stop, the worker has the jobs %+v (%v)", jobs, err)
 	}
@@ -297,5 +297,20 @@ func TestStoppingWorkerWaitsForAnUploadInFlight(t *testing.T) {
 		w.stopEach()
 		f.must(f.hub.adminClient().DrainSite(t.Context(), w.nodeID, true))
 		w.settleAndCheck()
+	})
+}
+
+// The sender does not know of the stop, so it leaves the job with the worker.
+func TestStoppingWorkerGivesUpOnASilentSender(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		w := f.startWorkers("laptop")[0]
+		f.submit(2)
+		w.awaitJobs("waiting", func(jobs receiving.Jobs) bool { return jobs.Unfinished == 2 })
+		w.stopEach()
+		if err := w.Worker().Settle(t.Context(), time.Now().Add(time.Minute)); !errors.Is(err, ErrSilentSender) {
+			t.Errorf("Settle: %v", err)
+		}
 	})
 }

@@ -62,34 +62,51 @@ const (
 	reasonTime = 300 * time.Millisecond
 )
 
-// Settle sends the results, and waits until the senders know how their jobs have ended. It returns early at the deadline,
-// when ctx ends, and during an outage. No command may be running. Only Leave and Close may follow it.
-func (w Worker) Settle(ctx context.Context, deadline time.Time) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
+// ErrSilentSender is returned by [Worker.Settle].
+var ErrSilentSender = errors.New("a sender has neither taken its job back nor asked for the outcome within " + reportTime.String())
+
+// Settle sends the results, and waits until the senders know how their jobs have ended. If it returns early, the
+// error is the cause: the deadline, the end of ctx, an outage, an unreadable inbox or ErrSilentSender.
+// No command may be running. Only CheckDisposable, Leave and Close may follow it.
+func (w Worker) Settle(ctx context.Context, deadline time.Time) error {
+	ctx, cancel := context.WithDeadlineCause(ctx, deadline, errors.New("--flush-timeout has passed"))
 	flushed := make(chan struct{})
 	go func() {
 		defer close(flushed)
 		w.n.outboxes.Flusher.FlushFinished(ctx, deadline)
 	}()
-	defer func() { <-flushed }()
-	lastTransfer := time.Now()
+	defer func() {
+		cancel()
+		<-flushed
+	}()
+	// The time without a transfer is counted in polls, because an overloaded worker is slow to respond to its senders too.
+	var quiet time.Duration
 	var lastUnreported time.Time
 	for await.Sleep(ctx, settlePoll) {
+		if err := w.Outage(); err != nil {
+			return err
+		}
 		jobs, err := w.Jobs()
+		if err != nil {
+			return err
+		}
+		quiet += settlePoll
+		isPatient := quiet < reportTime
+		hasJobs := jobs != receiving.Jobs{}
 		switch {
-		case err != nil, w.Outage() != nil:
-			cancel()
 		case jobs.Sending+jobs.Withdrawn > 0: // a sender may need minutes to verify or move a large job
-			lastTransfer = time.Now()
-		case jobs.Unreported+jobs.Returned > 0 && time.Since(lastTransfer) < reportTime:
+			quiet = 0
+		case jobs.Unreported+jobs.Returned > 0 && isPatient:
 			lastUnreported = time.Now()
-		case jobs.Receiving+jobs.Unfinished > 0 && time.Since(lastTransfer) < reportTime:
+		case hasJobs && isPatient, time.Since(lastUnreported) < reasonTime, !isClosed(flushed):
 			continue
-		case time.Since(lastUnreported) >= reasonTime && isClosed(flushed):
-			return
+		case hasJobs:
+			return ErrSilentSender
+		default:
+			return nil
 		}
 	}
+	return context.Cause(ctx)
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -12,14 +12,18 @@ import (
 // maxOpenOutcomes bounds the files that a worker remembers. A sender that retains nothing never asks for an outcome.
 const maxOpenOutcomes = 1 << 12
 
+// harmlessReturns is how often a sender may restore a file before the worker assumes that the sender cannot take it. A sender
+// also restores a file after a lost response or a failed move.
+const harmlessReturns = 2
+
 // openOutcomes has the files of a worker whose senders have not been told how they ended. A sender repeats such a job
 // if the worker leaves the table. The zero value is ready to use. Safe for concurrent use.
 type openOutcomes struct {
 	mu   sync.Mutex
 	keys map[string]string // the idempotency keys, by their bare form
-	// returned has the bare keys of the files that their senders have tried to take, and have left here. A sender does
-	// that if its own copy is damaged.
-	returned map[string]bool
+	// returned counts, by bare key, how often a sender has tried to take a file and has left it here. A sender does that if its
+	// own copy is damaged.
+	returned map[string]int
 }
 
 func (o *openOutcomes) published(p inbox.Publication) {
@@ -61,17 +65,17 @@ func (o *openOutcomes) restored(keys []string) {
 		o.keys = map[string]string{}
 	}
 	if o.returned == nil {
-		o.returned = map[string]bool{}
+		o.returned = map[string]int{}
 	}
 	for _, key := range keys {
 		if len(o.returned) < maxOpenOutcomes {
-			o.returned[spool.BareKey(key)] = true
+			o.returned[spool.BareKey(key)]++
 			o.keys[spool.BareKey(key)] = key
 		}
 	}
 }
 
-func (o *openOutcomes) isReturned(key string) bool {
+func (o *openOutcomes) returnsOf(key string) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.returned[spool.BareKey(key)]
@@ -138,11 +142,12 @@ func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
 	keys := r.outcomes.all()
 	states, err := r.inbox.Load().StatesWithOutputs(keys)
 	for i, p := range states {
+		returns := r.outcomes.returnsOf(keys[i])
 		switch {
-		case isUnfinished(p) && r.outcomes.isReturned(keys[i]):
-			jobs.Returned++
-		case p.State.Withdrawn():
+		case p.State.Withdrawn() && returns <= harmlessReturns:
 			jobs.Withdrawn++
+		case isUnfinished(p) && returns > 0:
+			jobs.Returned++
 		case p.State == spool.ProcessingOutputPending:
 			jobs.Sending++
 		case p.State.Final(), p.State == spool.ProcessingFailed:

@@ -67,6 +67,8 @@ type worker struct {
 	site    config.Config
 	node    *node.Node
 	lastJob atomic.Pointer[time.Time] // when an attempt has last ended
+
+	unsettled error // why the worker has stopped waiting for its senders, or nil
 }
 
 // errIdle ends a worker that has had no job for Config.IdleExit.
@@ -98,7 +100,7 @@ func (w *worker) work(ctx, kill context.Context) error {
 	})
 	err := each.Run(ctx, kill, w.eachConfig(func() {
 		watching.Wait()
-		w.node.Worker().Settle(kill, time.Now().Add(w.cfg.FlushTimeout))
+		w.unsettled = w.node.Worker().Settle(kill, time.Now().Add(w.cfg.FlushTimeout))
 	}))
 	stop()
 	watching.Wait()
@@ -211,6 +213,9 @@ func (w *worker) end() error {
 	remedy := "the next worker that starts here with this invitation takes it over"
 	if isRejected {
 		remedy = "rescue the files that you need, and delete it"
+	}
+	if w.unsettled != nil && !errors.Is(w.unsettled, context.Canceled) {
+		err = fmt.Errorf("%w; it has stopped waiting: %w", err, w.unsettled)
 	}
 	kept := fmt.Errorf("%w %s: %w; %s", ErrKept, w.dir.path, err, remedy)
 	return errors.Join(kept, closeErr, w.dir.release())
