@@ -50,7 +50,7 @@ func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []h
 		if c.OK() { // the cause is known already
 			c.Status = spool.StatusWaiting
 		}
-		all = append(all, subject.Issue("each-outputs-unchecked", c).Affecting(s.Outputs, s.uncheckedSince))
+		all = append(all, subject.Issue(causeUncheckedOutputs, c).Affecting(s.Outputs, s.uncheckedSince))
 	}
 	return all
 }

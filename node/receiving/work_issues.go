@@ -10,9 +10,10 @@ import (
 
 // The causes of the issues that differ for `bucket-relay work`.
 const (
-	causeLeftInJournal = "each-left"
-	causeWorkerStopped = "worker-stopped"
-	causeDeadLetters   = "each-dead"
+	causeLeftInJournal    = "each-left"
+	causeWorkerStopped    = "worker-stopped"
+	causeDeadLetters      = "each-dead"
+	causeUncheckedOutputs = "each-outputs-unchecked"
 )
 
 var eachToWork = strings.NewReplacer("`bucket-relay each`", "`bucket-relay work`", "`each`", "`work`")
@@ -22,12 +23,14 @@ var eachToWork = strings.NewReplacer("`bucket-relay each`", "`bucket-relay work`
 func issuesOfWork(subject health.Subject, all []health.Issue) (adapted []health.Issue) {
 	for _, issue := range all {
 		switch issue.Cause {
-		case subject.Cause(causeLeftInJournal), subject.Cause(causeWorkerStopped):
+		case subject.Cause(causeLeftInJournal), subject.Cause(causeWorkerStopped), subject.Cause(causeUncheckedOutputs):
 			continue
 		case subject.Cause(causeDeadLetters):
 			issue.SetReason("jobs have failed at this worker")
-			issue.SetRemedy("on their sender, %s shows the reasons, %s retries the jobs, and %s discards them",
-				atSender("dead ls"), atSender("dead retry"), atSender("dead rm"))
+			id := message.Choice("ID")
+			issue.SetRemedy("on their sender, %s shows the reasons, %s retries a job, and %s discards it",
+				atSender(message.Run("dead ls")), atSender(message.Run("dead retry", id)),
+				atSender(message.Run("dead rm", id).With("--yes")))
 		default:
 			issue.SetReason("%s", namingWork(issue.ReasonText()))
 			issue.SetRemedy("%s", namingWork(issue.RemedyText()))
@@ -46,6 +49,6 @@ func namingWork(text message.Text) message.Text {
 	return text
 }
 
-func atSender(command string) message.Subject {
-	return message.Run(command).With("--workers").Mention()
+func atSender(command message.Command) message.Subject {
+	return command.With("--workers").Mention()
 }

@@ -1,6 +1,7 @@
 package receiving
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,12 +13,13 @@ import (
 func issuesAtWork(s EachStatus) []health.Issue {
 	s.isWorker = true
 	s = s.following(EachStatus{}, inbox.Unread{}).withWork(inbox.Unread{})
-	return issuesOfWork(health.Subject{}, s.issues(health.Subject{}, "in"))
+	var subject health.Subject
+	return issuesOfWork(subject, slices.Concat(s.issues(subject, "in"), s.trackingIssues(subject, "in")))
 }
 
 // The node opens a moment before the runner does.
 func TestResumedDirectoryOfWorkIsNoProblem(t *testing.T) {
-	for _, counts := range []each.Counts{{Waiting: 1}, {Taken: 1}} {
+	for _, counts := range []each.Counts{{Waiting: 1}, {Taken: 1}, {Outputs: 1}} {
 		if got := issuesAtWork(EachStatus{Counts: counts, Serving: each.Serving{IsExpected: true}}); len(got) > 0 {
 			t.Errorf("with %+v, the issues are %+v", counts, got)
 		}
@@ -32,7 +34,7 @@ func TestIssuesOfWorkNameItsCommands(t *testing.T) {
 	for _, issue := range issuesAtWork(s) {
 		texts += issue.Reason + ": " + issue.Remedy + "\n"
 	}
-	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers"} {
+	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers", "dead retry ID --workers"} {
 		if !strings.Contains(texts, want) || strings.Contains(texts, "each`") {
 			t.Errorf("want %q and no mention of each in:\n%s", want, texts)
 		}
