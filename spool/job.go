@@ -16,12 +16,28 @@ const (
 	JobCancel WorkerAction = "cancel"
 )
 
+// The actions that only a worker with [Load.IsCache] offers.
+const (
+	// JobProgress is like JobExplain, and also reports the runs of the jobs that have not ended.
+	JobProgress WorkerAction = "progress"
+	// JobIsolate precedes the upload of jobs that may have stopped earlier workers. The worker runs nothing beside such
+	// a job, and begins it only after JobProgress has reported it as running.
+	JobIsolate WorkerAction = "isolate"
+	// JobRelease tells a draining worker that an outbox has recorded all its outcomes and has taken its other jobs
+	// back. It names the outbox by one idempotency key.
+	JobRelease WorkerAction = "release"
+)
+
 // MaxJobs is the most files in one such action.
 const MaxJobs = 128
 
 // IsForJobs reports whether the response to the action has [WorkerReport.Jobs].
 func (a WorkerAction) IsForJobs() bool {
-	return a == JobExplain || a == JobRetry || a == JobDiscard || a == JobCancel
+	switch a {
+	case JobExplain, JobRetry, JobDiscard, JobCancel, JobProgress, JobIsolate, JobRelease:
+		return true
+	}
+	return false
 }
 
 // Job is what an inbox reports to a sender about one of its files. The state may be [ProcessingRunning] or
@@ -29,8 +45,14 @@ func (a WorkerAction) IsForJobs() bool {
 type Job struct {
 	Processing
 	// Age is how long the file has been a dead letter, or how long its output has been waiting.
-	Age     time.Duration
-	Failure Failure // only after [JobExplain]
+	Age time.Duration
+	// Failure is set after [JobExplain] for a dead letter. After [JobProgress], it also describes the last failed
+	// attempt of any other job, and its Attempts counts the attempts that the job has used at this worker.
+	Failure Failure
+	// The remaining fields are set only after [JobProgress].
+	Interrupted int           // runs that the worker's stop has ended
+	AwaitsRetry bool          // the job has failed an attempt, and is not running
+	RetryIn     time.Duration // until that retry is due
 }
 
 // Failure says why a file is a dead letter of 'each'. It is zero if the inbox cannot find the dead letter.

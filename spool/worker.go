@@ -24,12 +24,21 @@ type Load struct {
 	Limit int
 	// Receiving counts the uploads in flight. It is 0 without a Limit.
 	Receiving int
+	// Tries is the flag --tries of the command work. It is 0 for any other worker, and for version 0.11.0.
+	Tries int
+	// Asking counts the jobs that wait for a query from their sender. It is 0 without Tries.
+	Asking int
 }
+
+// IsCache reports whether the worker leaves the record of each job to its sender. Only such a worker offers [JobProgress],
+// [JobIsolate] and [JobRelease].
+func (l Load) IsCache() bool { return l.Tries > 0 }
 
 // Room returns the number of further files that a worker with a Limit accepts.
 func (l Load) Room() int { return max(0, l.Limit-l.Unread-l.Running-l.Receiving) }
 
-// Fingerprint returns a text that changes with every field but StoppedFor.
+// Fingerprint returns a text that changes with every field but StoppedFor, Tries and Asking. It must be the same
+// in all versions.
 func (l Load) Fingerprint() string {
 	return fmt.Sprintf("%d.%d.%d.%d.%d.%d.%d.%s", l.Unread, l.Running, l.Slots, l.Retrying, l.Finished, l.Limit, l.Receiving, l.State)
 }

@@ -25,7 +25,7 @@ const (
 	// maxFailureBytes limits the cause of a failure, and also its output.
 	maxFailureBytes = 1000
 	// maxJobsBytes allows for spool.MaxJobs records of the greatest length.
-	maxJobsBytes = spool.MaxJobs*(2*maxReasonBytes+2*maxFailureBytes+32) + checksumBytes
+	maxJobsBytes = spool.MaxJobs*(2*maxReasonBytes+2*maxFailureBytes+48) + checksumBytes
 	// maxAgeMillis is about 35 years.
 	maxAgeMillis = 1 << 40
 	// perJob is added to the response timeout for each file, because a change of a dead letter needs several syncs.
@@ -63,7 +63,7 @@ func (c *Collector) actOnJobs(r *http.Request, body io.Reader) (responseFunc, er
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	response := encodeJobs(query, jobs)
+	response := encodeJobs(actionOf(r), query, jobs)
 	return func(w http.ResponseWriter) {
 		w.Header().Set("Content-Type", jobsType)
 		_, _ = w.Write(response) // the peer may have disconnected
@@ -79,7 +79,7 @@ func (c *Client) actOnJobs(
 		return nil, badOffer(err)
 	}
 	timeout := explainTimeout
-	if action != spool.JobExplain {
+	if action != spool.JobExplain && action != spool.JobProgress {
 		timeout += time.Duration(len(keys)) * perJob
 	}
 	query := encodeQuery(sorted)
@@ -94,7 +94,7 @@ func (c *Client) actOnJobs(
 	if resp.Header.Get("Content-Type") != jobsType {
 		return nil, badStates(resp.StatusCode, "the response to a query does not come from a collector")
 	}
-	inOrderSent, err := decodeJobs(query, body, len(keys))
+	inOrderSent, err := decodeJobs(action, query, body, len(keys))
 	if err != nil {
 		return nil, badStates(resp.StatusCode, err.Error())
 	}
@@ -106,12 +106,14 @@ func (c *Client) actOnJobs(
 }
 
 // encodeJobs returns the response to a query. It keeps the start of a long cause, and the end of a long output.
-func encodeJobs(query []byte, jobs []spool.Job) []byte {
+func encodeJobs(action spool.WorkerAction, query []byte, jobs []spool.Job) []byte {
 	var b []byte
 	for _, job := range jobs {
 		b = append(b, byte(max(0, slices.Index(jobStateCodes, job.State)))) // the sender rejects 0
 		b = binary.AppendUvarint(b, uint64(min(max(0, job.Age.Milliseconds()), maxAgeMillis)))
-		if job.State != spool.ProcessingFailed {
+		if action == spool.JobProgress {
+			b = appendProgress(b, job)
+		} else if job.State != spool.ProcessingFailed {
 			continue
 		}
 		f := job.Failure
@@ -125,7 +127,7 @@ func encodeJobs(query []byte, jobs []spool.Job) []byte {
 }
 
 // decodeJobs parses the response to a query for n files. It returns either n jobs or an error.
-func decodeJobs(query, body []byte, n int) ([]spool.Job, error) {
+func decodeJobs(action spool.WorkerAction, query, body []byte, n int) ([]spool.Job, error) {
 	end := len(body) - checksumBytes
 	if end < 0 || !bytes.Equal(body[end:], checksumOf(query, body[:end])) {
 		return nil, errors.New("the response is incomplete or does not match the query")
@@ -137,7 +139,9 @@ func decodeJobs(query, body []byte, n int) ([]spool.Job, error) {
 		job.State = jobStateCodes[r.number(uint64(len(jobStateCodes)-1))]
 		job.Age = time.Duration(r.number(maxAgeMillis)) * time.Millisecond
 		r.require(job.State != "")
-		if job.State != spool.ProcessingFailed {
+		if action == spool.JobProgress {
+			r.readProgress(job)
+		} else if job.State != spool.ProcessingFailed {
 			continue
 		}
 		job.Reason = r.string(maxReasonBytes)
@@ -151,4 +155,22 @@ func decodeJobs(query, body []byte, n int) ([]spool.Job, error) {
 		return nil, fmt.Errorf("the response does not have a valid state for each of the %d files", n)
 	}
 	return jobs, nil
+}
+
+// appendProgress appends the fields that only [spool.JobProgress] reports.
+func appendProgress(b []byte, job spool.Job) []byte {
+	var retry int64
+	if job.AwaitsRetry {
+		retry = 1 + min(max(0, job.RetryIn.Milliseconds()), maxAgeMillis-1)
+	}
+	b = binary.AppendUvarint(b, uint64(min(max(0, job.Interrupted), maxStated)))
+	return binary.AppendUvarint(b, uint64(retry))
+}
+
+func (r *fieldReader) readProgress(job *spool.Job) {
+	job.Interrupted = int(r.number(maxStated))
+	if retry := r.number(maxAgeMillis); retry > 0 {
+		job.AwaitsRetry = true
+		job.RetryIn = time.Duration(retry-1) * time.Millisecond
+	}
 }

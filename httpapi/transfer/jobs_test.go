@@ -76,17 +76,17 @@ func TestSenderWithoutCredentialsCannotActOnJobs(t *testing.T) {
 
 func FuzzDecodeJobs(f *testing.F) {
 	jobs, _ := failedJobs{}.Act(f.Context(), spool.JobExplain, []string{"key"}, spool.Sender{})
-	valid := encodeJobs(nil, jobs)
+	valid := encodeJobs(spool.JobExplain, nil, jobs)
 	f.Add(valid[:len(valid)-checksumBytes])
 	f.Add([]byte{0, 0})
 	f.Add([]byte{2, 0, 2, 0})
 	f.Add([]byte{3, 0, 1, 0x1b, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, records []byte) {
-		jobs, err := decodeJobs(nil, slices.Concat(records, checksumOf(nil, records)), 1)
+		jobs, err := decodeJobs(spool.JobExplain, nil, slices.Concat(records, checksumOf(nil, records)), 1)
 		if err == nil && (jobs[0].State == "" || strings.ContainsFunc(jobs[0].Reason, notPrintable)) {
 			t.Errorf("accepted %+v", jobs)
 		}
-		if _, err := decodeJobs([]byte("other"), slices.Concat(records, checksumOf(nil, records)), 1); err == nil {
+		if _, err := decodeJobs(spool.JobExplain, []byte("other"), slices.Concat(records, checksumOf(nil, records)), 1); err == nil {
 			t.Error("accepted the response to another query")
 		}
 	})

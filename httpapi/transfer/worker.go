@@ -20,8 +20,10 @@ const (
 	loadFormat   = "unread=%d, running=%d, finished=%d, stopped=%d, state=%s"
 	// slotsFormat follows loadFormat unless both values are zero. Version 0.10.0 ignores it.
 	slotsFormat = ", slots=%d, retrying=%d"
-	// limitFormat comes last, if the worker has a limit.
+	// limitFormat follows if the worker has a limit.
 	limitFormat = ", limit=%d, receiving=%d"
+	// cacheFormat follows if [spool.Load.IsCache]. Version 0.11.0 ignores it.
+	cacheFormat = ", tries=%d, asking=%d"
 	// maxStated keeps the sums of the counts and seconds that workers state from overflowing.
 	maxStated = 1 << 24
 )
@@ -46,6 +48,9 @@ func formatLoad(l spool.Load) string {
 	if l.Limit != 0 {
 		text += fmt.Sprintf(limitFormat, l.Limit, l.Receiving)
 	}
+	if l.IsCache() {
+		text += fmt.Sprintf(cacheFormat, l.Tries, l.Asking)
+	}
 	return text
 }
 
@@ -68,7 +73,10 @@ func loadOf(resp *http.Response) *spool.Load {
 	if i := strings.Index(text, ", limit="); i >= 0 && err == nil {
 		_, err = fmt.Sscanf(text[i:], limitFormat, &l.Limit, &l.Receiving)
 	}
-	if err != nil || min(l.Unread, l.Running, l.Slots, l.Retrying, l.Limit, l.Receiving, seconds) < 0 {
+	if i := strings.Index(text, ", tries="); i >= 0 && err == nil {
+		_, err = fmt.Sscanf(text[i:], cacheFormat, &l.Tries, &l.Asking)
+	}
+	if err != nil || min(l.Unread, l.Running, l.Slots, l.Retrying, l.Limit, l.Receiving, l.Tries, l.Asking, seconds) < 0 {
 		return nil
 	}
 	l.Limit = min(l.Limit, maxStated)

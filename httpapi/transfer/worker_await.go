@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"time"
 
@@ -21,18 +22,21 @@ const (
 	maxHoldPause = 500 * time.Millisecond
 )
 
-// hold waits while the worker has the load that a request names, for up to maxHold.
+// hold waits while the worker has the load that a request names, for up to maxHold. A job that begins to ask for its
+// sender ends the wait too.
 func (c *Collector) hold(r *http.Request) {
 	known := r.Header.Get(headerAwait)
 	if known == "" || actionOf(r) != spool.WorkerInspect {
 		return
 	}
 	began := time.Now()
+	asking := math.MaxInt
 	for time.Since(began) < maxHold && !c.isClosing() {
 		load, ok := c.cfg.Worker.Load()
-		if !ok || load.Fingerprint() != known {
+		if !ok || load.Fingerprint() != known || load.Asking > asking {
 			return
 		}
+		asking = load.Asking
 		if !await.Sleep(r.Context(), min(maxHoldPause, max(minHoldPause, time.Since(began)/10))) {
 			return
 		}

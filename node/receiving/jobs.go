@@ -51,7 +51,7 @@ func (j *jobs) Act(ctx context.Context, action spool.WorkerAction, keys []string
 
 // change applies an action. The dead letters come last, because a file may become one meanwhile.
 func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []string, ids []spool.TrackingID) error {
-	if action == spool.JobExplain {
+	if action != spool.JobRetry && action != spool.JobDiscard && action != spool.JobCancel {
 		return nil
 	}
 	if action == spool.JobDiscard || action == spool.JobCancel {
