@@ -64,7 +64,11 @@ func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) comm
 		a.Paths.Result = filepath.Join(results.dirPath(), results.baseName())
 		a.Env = append(a.Env, "RELAY_RESULTS="+results.dirPath())
 	}
-	exit := r.processes.Run(r.kill, a)
+	runCommand := r.processes.Run
+	if r.cfg.RunCommand != nil {
+		runCommand = r.cfg.RunCommand
+	}
+	exit := runCommand(r.kill, a)
 	if exit.Ran && exit.Err != nil {
 		in.restoreTag()
 	}

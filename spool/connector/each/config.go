@@ -1,6 +1,7 @@
 package each
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -92,6 +93,8 @@ type Config struct {
 	OnError func(error)
 	// Poller decides when the inbox's events are read. It is nil, except in simulated time.
 	Poller intake.Poller
+	// RunCommand replaces the process of each attempt. It is nil, except in simulated time.
+	RunCommand func(kill context.Context, a command.Attempt) command.Exit
 
 	senderDirectories bool // the inbox has a directory for each sender; set by resolve
 	seams             seams

@@ -32,6 +32,8 @@ type Config struct {
 	Log     *slog.Logger // of the node
 	// Notify receives a sentence about each change of the worker's state. It must be safe for concurrent use.
 	Notify func(string)
+	// Environment is zero, except in simulated time.
+	Environment node.Environment
 }
 
 // ErrKept is returned when a worker has kept its directory, because it may hold the only copy of a file.
@@ -48,7 +50,7 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	n, err := node.Open(context.WithoutCancel(ctx), site, cfg.Version, cfg.Log)
+	n, err := cfg.Environment.Open(context.WithoutCancel(ctx), site, cfg.Version, cfg.Log)
 	if err != nil && d.isResumed {
 		return errors.Join(fmt.Errorf("cannot resume %s: %w", d.path, err), d.release())
 	}

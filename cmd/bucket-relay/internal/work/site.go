@@ -165,6 +165,7 @@ func findServers(ctx context.Context, cfg Config) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	access.From = cfg.Environment.Machine
 	access.Route, err = proxy.Route(cfg.Proxy)
 	if err != nil {
 		return nil, fmt.Errorf("--proxy: %w", err)
