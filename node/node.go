@@ -31,6 +31,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status/expect"
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
 	"github.com/bucket-relay/bucket-relay/node/status/query"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
@@ -76,6 +77,7 @@ type Node struct {
 	history  *history.Log // nil if no history is kept
 	mounts   *diskguard.Mounts
 	own      *disk.Own
+	cache    *cache.Jobs // nil unless the node belongs to the command work
 	inboxes  *receiving.Inboxes
 	outboxes *sending.Outboxes
 	dead     *deadletter.Letters

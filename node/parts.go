@@ -112,6 +112,7 @@ func (n *Node) openParts() (err error) {
 	n.markDirectories()
 	n.own = disk.NewOwn(n.cfg.OwnPaths())
 	n.activity = status.NewRecorder()
+	n.cache = n.newCache()
 	n.inboxes, err = receiving.New(n.life, receiving.Config{
 		Machine:        n.env.Machine,
 		DataDir:        dir,
@@ -134,6 +135,8 @@ func (n *Node) openParts() (err error) {
 		OnOtherNetwork: n.recordOtherNetwork,
 		Own:            n.own,
 		CheckDirectory: n.checkDirectory,
+		Cache:          n.cache,
+		DropResults:    n.dropResults,
 		Pause:          func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
 	})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 )
 
 // Worker is the view of a site that the command work needs. Its methods are safe for concurrent use.
@@ -19,6 +20,23 @@ type Worker struct{ n *Node }
 
 // Worker returns the node as a worker. The node must be a site whose inboxes have the option worker.
 func (n *Node) Worker() Worker { return Worker{n} }
+
+// Cache returns the value for each.Config.Cache. It is nil unless an inbox has config.Collector.IsOfWork.
+func (w Worker) Cache() *cache.Jobs { return w.n.cache }
+
+func (n *Node) newCache() *cache.Jobs {
+	for _, c := range n.cfg.Collectors {
+		if c.IsOfWork {
+			return cache.New(cache.Config{Tries: c.Tries})
+		}
+	}
+	return nil
+}
+
+// dropResults implements receiving.Config.DropResults.
+func (n *Node) dropResults(ctx context.Context, ids []spool.TrackingID) error {
+	return nil
+}
 
 // Registration returns why an inbox is not in the table. The condition is healthy if all are.
 func (w Worker) Registration() (worst spool.Condition) {

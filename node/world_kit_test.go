@@ -36,6 +36,7 @@ type resident struct {
 	dir   string // has the outbox "out" and the inbox "in"
 
 	syncDelay atomic.Int64 // a time.Duration; see Environment.SyncDelay
+	workTries int          // if positive, the first inbox is that of the command work, with this --tries
 }
 
 // Each node has an inbox for the cluster with its name. Its outbox sends the file NAME.* to the cluster NAME.
@@ -165,7 +166,12 @@ func (r *resident) start() {
 	env := Environment{Machine: r.world.Host(r.name).Machine(), Poller: simnet.Poll}
 	env.SyncDelay = func() time.Duration { return time.Duration(r.syncDelay.Load()) }
 	log := slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", r.name)
-	n, err := env.Open(t.Context(), mustLoadFile(t, filepath.Join(r.dir, "relay.yaml")), "test", log)
+	cfg := mustLoadFile(t, filepath.Join(r.dir, "relay.yaml"))
+	if r.workTries > 0 {
+		cfg.Collectors[0].IsOfWork = true
+		cfg.Collectors[0].Tries = r.workTries
+	}
+	n, err := env.Open(t.Context(), cfg, "test", log)
 	r.world.must(err)
 	r.Node = n
 }

@@ -69,6 +69,8 @@ type Collector struct {
 	Managed bool `setting:"-"`
 	// IsOfWork is set by `bucket-relay work`, which processes the inbox in the node's own process.
 	IsOfWork bool `setting:"-"`
+	// Tries is the flag --tries of that command. It is positive if IsOfWork is set.
+	Tries int `setting:"-"`
 }
 
 // Acknowledge is the moment at which a collector releases a file's sender from keeping the file.

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -40,6 +41,7 @@ type role struct {
 	outcomes  openOutcomes      // used only with the option worker
 	isLeaving atomic.Bool       // see Inboxes.BeginLeaving
 	worker    transfer.Worker   // nil without the option `worker`
+	cache     *cache.Jobs       // nil unless cfg.IsOfWork
 	isClosing atomic.Bool
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed

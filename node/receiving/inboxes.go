@@ -28,6 +28,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -74,6 +75,10 @@ type Config struct {
 	Arrived      func(Arrival) // called for each published file; may be nil, and must not block
 	Fail         func(error)   // called when a collector stops listening, so that the node cannot continue
 	Logger       *slog.Logger
+	// Cache and DropResults are required only for a collector with IsOfWork. DropResults removes all results of jobs
+	// from the node's outbox. It may be called again for the same jobs.
+	Cache       *cache.Jobs
+	DropResults func(context.Context, []spool.TrackingID) error
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -124,6 +129,9 @@ func (in *Inboxes) Open(
 ) (closeCollector func(context.Context) error, _ error) {
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
 	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
+	if c.IsOfWork {
+		r.cache = in.cfg.Cache
+	}
 	r.worker = r.newWorker()
 	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }
 	r.inbox.Store(inbox.Unavailable(diskguard.ErrOpening))

@@ -75,6 +75,9 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		if report.Load.Limit > 0 {
 			report.Load.Receiving = receiving
 		}
+		if w.role.cache != nil {
+			report.Load.Tries = w.role.cache.Tries()
+		}
 		return report, err
 	})
 }

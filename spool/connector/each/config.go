@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -81,6 +82,8 @@ type Config struct {
 	SendErrors bool
 	// Service is set if the runner is a service. Remedies then name its commands, and the node expects it to run.
 	Service Service
+	// Cache is set if the runner belongs to the command work. The node in the same process has the same value.
+	Cache *cache.Jobs
 	// OnStart, if set, is called once the inbox is locked and recovered.
 	OnStart func()
 	// Linger, if set, is called after the last attempt. Until it returns, the runner keeps reporting the inputs as

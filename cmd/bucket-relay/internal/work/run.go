@@ -26,7 +26,7 @@ type Config struct {
 	IdleExit time.Duration
 	// FlushTimeout limits how long a stopping worker sends its results.
 	FlushTimeout time.Duration
-	// Each has the command and its rules. Run sets the directories and Linger.
+	// Each has the command and its rules. Run sets the directories, Cache and Linger.
 	Each    each.Config
 	Version string
 	Log     *slog.Logger // of the node
@@ -115,6 +115,7 @@ func (w *worker) eachConfig(linger func()) each.Config {
 	if len(w.cfg.Invitation.Send) > 0 {
 		cfg.Out = w.dir.outbox()
 	}
+	cfg.Cache = w.node.Worker().Cache()
 	cfg.Linger = linger
 	cfg.Report = func(r each.Result) {
 		w.lastJob.Store(new(time.Now()))

@@ -144,6 +144,7 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 		return none, err
 	}
 	site.Collectors[0].IsOfWork = true
+	site.Collectors[0].Tries = cfg.Each.Tries
 	if problems := (preflight.Check{Config: site}).ProbeSpools(func(config.SpoolProbe) bool { return true }); len(problems) > 0 {
 		return none, errors.New(problems[0].Message)
 	}
