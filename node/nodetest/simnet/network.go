@@ -94,6 +94,16 @@ func (n *Network) Heal() {
 	}
 }
 
+// Rejoin is like Heal, for the cuts that name a place.
+func (n *Network) Rejoin(place string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cuts = slices.DeleteFunc(n.cuts, func(c cut) bool { return c.from == place || c.to == place })
+	for c := range n.conns {
+		c.resendLocked()
+	}
+}
+
 // Reset resets the connections between two places at both ends, as a firewall that has lost its state does.
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()

@@ -46,18 +46,10 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	if err != nil || ctx.Err() != nil {
 		return err
 	}
-	d, site, err := prepareDir(cfg, servers)
+	w, err := openWorker(ctx, cfg, servers)
 	if err != nil {
 		return err
 	}
-	n, err := cfg.Environment.Open(context.WithoutCancel(ctx), site, cfg.Version, cfg.Log)
-	if err != nil && d.isResumed {
-		return errors.Join(fmt.Errorf("cannot resume %s: %w", d.path, err), d.release())
-	}
-	if err != nil {
-		return errors.Join(err, d.remove())
-	}
-	w := &worker{cfg: cfg, dir: d, site: site, node: n}
 	workErr := w.work(ctx, kill)
 	return errors.Join(workErr, w.end())
 }
@@ -71,6 +63,22 @@ type worker struct {
 	lastJob atomic.Pointer[time.Time] // when an attempt has last ended
 
 	unsettled error // why the worker has stopped waiting for its senders, or nil
+}
+
+// openWorker opens a node in a new or resumed directory. The caller must call end.
+func openWorker(ctx context.Context, cfg Config, servers []string) (*worker, error) {
+	d, site, err := prepareDir(cfg, servers)
+	if err != nil {
+		return nil, err
+	}
+	n, err := cfg.Environment.Open(context.WithoutCancel(ctx), site, cfg.Version, cfg.Log)
+	if err != nil && d.isResumed {
+		return nil, errors.Join(fmt.Errorf("cannot resume %s: %w", d.path, err), d.release())
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.remove())
+	}
+	return &worker{cfg: cfg, dir: d, site: site, node: n}, nil
 }
 
 // errIdle ends a worker that has had no job for Config.IdleExit.
