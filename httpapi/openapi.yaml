@@ -492,7 +492,7 @@ paths:
       operationId: withdrawJobs
       tags: [node]
       x-right: operate
-      summary: Permanently discard the node's jobs for a cluster, also those that wait at workers
+      summary: Cancel the node's jobs for a cluster, also those that wait at workers
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:
@@ -3415,7 +3415,7 @@ components:
         since: { type: string, format: date-time, description: 'the earliest time at which one of the files last changed, in UTC' }
         left_out: { type: boolean, description: 'Set if the outbox''s list of left-out entries counts these files too.' }
     Withdrawal:
-      description: 'A request to discard a node''s jobs for one cluster: the unsent files, and the files that wait at inboxes with `acknowledge: processed`.'
+      description: 'A request to cancel a node''s jobs for one cluster: the unsent files, and the files that wait at inboxes with `acknowledge: processed`.'
       type: object
       required: [cluster]
       properties:

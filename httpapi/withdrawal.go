@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Withdrawal is a request to discard a node's jobs for one cluster: the unsent files, and the files that wait at inboxes
+// Withdrawal is a request to cancel a node's jobs for one cluster: the unsent files, and the files that wait at inboxes
 // with `acknowledge: processed`.
 type Withdrawal struct {
 	Cluster string `json:"cluster"`
@@ -54,7 +54,7 @@ func (w Withdrawal) Matches(name string) bool {
 	return w.Name == "" || matched
 }
 
-// Withdraw permanently discards jobs. A node of version 0.10.0 or older returns ErrNotFound.
+// Withdraw cancels jobs, as `queue drop --cancel` does. A node of version 0.10.0 or older returns ErrNotFound.
 func (c *Client) Withdraw(ctx context.Context, w Withdrawal) (Withdrawn, error) {
 	return post[Withdrawn](ctx, c, c.queuesPath("/withdraw"), w)
 }

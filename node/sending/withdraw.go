@@ -49,7 +49,7 @@ func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error 
 		}
 	}
 	if !req.DryRun {
-		r.ChangeLog().Info("queue changed by request", "change", "jobs withdrawn",
+		r.ChangeLog().Info("queue changed by request", "change", "jobs cancelled",
 			"cluster", req.Cluster, "name", req.Name, "files", done.Files(), "left", done.Left)
 	}
 	if err != nil {

@@ -72,7 +72,7 @@ Files that have already failed over to a working inbox are not moved.
 
 func newQueueDrop() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "drop QUEUE [--yes] | CLUSTER --withdraw [--yes]",
+		Use:   "drop QUEUE [--yes] | CLUSTER --cancel [--yes]",
 		Short: "Discard a queue's files permanently",
 		Long: `Discard the files of a queue, so that its collector never receives them. Other
 collectors that are waiting for the same files still receive them. A file that
@@ -85,7 +85,7 @@ Files that are delivered and not processed ('acknowledge: processed') are
 discarded too. The collector's inbox then has the only copy, and its consumer
 still processes it. If that inbox is lost, the files are lost too.
 
-` + withdrawHelp + `
+` + cancelHelp + `
 
 QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
 collector's id or the cluster alone is enough if it matches only one queue.
@@ -96,7 +96,7 @@ typing that number. Without a terminal, it requires --yes.
 ` + siteQueueHelp,
 		Example: `  sudo bucket-relay queue drop files@b --dry-run
   sudo bucket-relay queue drop files@b --yes
-  sudo bucket-relay queue drop videos --withdraw --name '*.avi' --dry-run`,
+  sudo bucket-relay queue drop videos --cancel --name '*.avi' --dry-run`,
 	}
 	q := queueChange{
 		verb:        "drop",
@@ -105,7 +105,7 @@ typing that number. Without a terminal, it requires --yes.
 		ifDelivered: "if its inbox is lost, this outbox has the last copy of such files, and `queue move` saves them",
 	}
 	cmd.Flags().BoolVar(&q.confirmed, "yes", false, "do not ask for confirmation")
-	q.withdrawal.register(cmd)
+	q.cancelling.register(cmd)
 	return q.command(cmd)
 }
 
@@ -117,7 +117,7 @@ type queueChange struct {
 	to          string // the value of --to
 	node        string // the value of --node or --site
 	confirmed   bool   // no confirmation is needed
-	withdrawal  withdrawFlags
+	cancelling  cancelFlags
 }
 
 func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
@@ -128,11 +128,11 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	dryRun := cmd.Flags().Bool("dry-run", false, "show how many files would be affected, and change nothing")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		q.node = *node
-		if q.withdrawal.isSet {
-			return q.withdraw(ctx, c, httpapi.Withdrawal{Cluster: c.Args[0], Spool: *outbox, Name: q.withdrawal.name, DryRun: *dryRun})
+		if q.cancelling.isSet {
+			return q.cancel(ctx, c, httpapi.Withdrawal{Cluster: c.Args[0], Spool: *outbox, Name: q.cancelling.name, DryRun: *dryRun})
 		}
 		if cmd.Flags().Changed("name") {
-			return cli.Usage(errors.New("--name requires --withdraw"))
+			return cli.Usage(errors.New("--name requires --cancel"))
 		}
 		queue, err := lookup.FindQueue(ctx, c, q.node, *outbox, c.Args[0])
 		if err != nil {
@@ -216,7 +216,7 @@ func (q *queueChange) warn(c *cli.Call, queue httpapi.Queue, found httpapi.Queue
 	}
 	if found.Delivered > 0 && q.verb == "drop" {
 		fmt.Fprintf(w, "warning: workers and other consumers still run the files that they have; to cancel those too, use %s instead\n",
-			c.SuggestForNode("queue", "drop", queue.Cluster, "--withdraw"))
+			c.SuggestForNode("queue", "drop", queue.Cluster, "--cancel"))
 	}
 	if found.AtStandIns > 0 {
 		fmt.Fprintf(w, "no move is needed for %s %s to %s; the queue retains such files until they are processed\n",

@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-const withdrawHelp = `With --withdraw, give a CLUSTER. The command then cancels this node's jobs for
+const cancelHelp = `With --cancel, give a CLUSTER. The command then cancels this node's jobs for
 it: the unsent files, the files of a copied directory that are not staged yet,
 and the files that wait at workers or other inboxes with 'processed'. Running
 jobs finish, and failed jobs stay. A copied file is sent again only after a
@@ -23,22 +23,24 @@ change or a 'resend'. An inbox that is off drops its files when it returns,
 unless this node restarts first. Its consumer may begin some before that. The
 exit code is 1 if an inbox keeps files that wait.`
 
-// withdrawFlags are the flags with which queue drop cancels the jobs for a cluster.
-type withdrawFlags struct {
+// cancelFlags are the flags with which queue drop cancels the jobs for a cluster.
+type cancelFlags struct {
 	isSet bool
 	name  string
 }
 
-func (f *withdrawFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "discard the jobs for a whole cluster, also at the workers")
-	cmd.Flags().StringVar(&f.name, "name", "", "with --withdraw, select files whose names match this pattern, such as '*.avi', or '*/*.avi' in subdirectories")
+func (f *cancelFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.isSet, "cancel", false, "cancel the jobs for a whole cluster, also at the workers")
+	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "the same as --cancel")
+	_ = cmd.Flags().MarkHidden("withdraw") // accepted for scripts written for version 0.11.0
+	cmd.Flags().StringVar(&f.name, "name", "", "with --cancel, select files whose names match this pattern, such as '*.avi', or '*/*.avi' in subdirectories")
 	cli.NoCompletion(cmd, "name")
 }
 
-// withdraw runs queue drop --withdraw. Unless the command is confirmed already, it first counts the files.
-func (q *queueChange) withdraw(ctx context.Context, c *cli.Call, req httpapi.Withdrawal) error {
+// cancel runs queue drop --cancel. Unless the command is confirmed already, it first counts the files.
+func (q *queueChange) cancel(ctx context.Context, c *cli.Call, req httpapi.Withdrawal) error {
 	if strings.Contains(req.Cluster, "@") {
-		return cli.Usage(errors.New("--withdraw needs a cluster, and not a queue, because jobs move between the workers"))
+		return cli.Usage(errors.New("--cancel needs a cluster, and not a queue, because jobs move between the workers"))
 	}
 	if err := req.Check(); err != nil {
 		return cli.Usage(err)
@@ -48,7 +50,7 @@ func (q *queueChange) withdraw(ctx context.Context, c *cli.Call, req httpapi.Wit
 	node := c.Node.QueuesAt(q.node)
 	done, err := node.Withdraw(ctx, req)
 	if err != nil {
-		return explainMissingRoute(err, "--withdraw")
+		return explainMissingRoute(err, "--cancel")
 	}
 	if req.DryRun && !isDryRun && done.Files() > 0 {
 		what := fmt.Sprintf("drop %s for cluster %s on %s",
@@ -65,12 +67,12 @@ func (q *queueChange) withdraw(ctx context.Context, c *cli.Call, req httpapi.Wit
 		}
 		done.Unclaimed = unclaimed
 	}
-	err = cli.Show(c, done, nil, func(w io.Writer, done httpapi.Withdrawn) { printWithdrawn(w, done, isDryRun) })
-	warnOfWithdrawal(c, done)
+	err = cli.Show(c, done, nil, func(w io.Writer, done httpapi.Withdrawn) { printCancelled(w, done, isDryRun) })
+	warnOfRemaining(c, done)
 	return cli.FailUnless(done.Left == 0 || isDryRun, err)
 }
 
-func printWithdrawn(w io.Writer, done httpapi.Withdrawn, isDryRun bool) {
+func printCancelled(w io.Writer, done httpapi.Withdrawn, isDryRun bool) {
 	text := console.Count(done.Files(), "file", "files") + " dropped permanently"
 	if isDryRun {
 		text = "this would drop " + console.Count(done.Files(), "file", "files")
@@ -82,10 +84,10 @@ func printWithdrawn(w io.Writer, done httpapi.Withdrawn, isDryRun bool) {
 	fmt.Fprintf(w, "%s; %s running and will finish\n", text, console.Count(done.Running, "is", "are"))
 }
 
-// warnOfWithdrawal names the files that stay.
-func warnOfWithdrawal(c *cli.Call, done httpapi.Withdrawn) {
+// warnOfRemaining names the files that stay.
+func warnOfRemaining(c *cli.Call, done httpapi.Withdrawn) {
 	if done.Left > 0 {
-		fmt.Fprintf(c.Stderr, "warning: %s cannot be withdrawn, and will be processed\n", console.Count(done.Left, "file", "files"))
+		fmt.Fprintf(c.Stderr, "warning: %s cannot be cancelled, and will be processed\n", console.Count(done.Left, "file", "files"))
 	}
 	for _, note := range done.Notes {
 		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(note))
