@@ -1,10 +1,12 @@
 package systemtest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,6 +22,7 @@ type farm struct {
 	results    *inbox
 	invitation string // the file
 	scratch    string // the parent of the workers' directories
+	workerBin  string // relayBinary unless set
 	started    int    // workers so far
 }
 
@@ -47,12 +50,14 @@ func newFarm(t *testing.T) *farm {
 	return f
 }
 
-func (f *farm) invite() {
+// invite writes an invitation for workers. The flags are added to the command invite.
+func (f *farm) invite(flags ...string) {
 	f.t.Helper()
 	f.invitation = filepath.Join(f.dir, "farm.invite")
 	pollCommand(f.t, "an invitation", func() (bool, string) {
 		var errs strings.Builder
-		invite := f.hub.cliCommand("invite", "farm", "--work", "work", "--send", "done")
+		invite := f.hub.cliCommand(append([]string{"invite", "farm", "--work", "work", "--send", "done"}, flags...)...)
+		invite.Path = cmp.Or(f.hub.bin, invite.Path) // the command encodes the invitation
 		invite.Stderr = &errs
 		text, err := invite.Output()
 		f.writeFile(f.invitation, string(text))
@@ -77,7 +82,7 @@ func (f *farm) startWorker(args ...string) *process {
 func (f *farm) startWrappedWorker(wrap []string, args ...string) *process {
 	f.t.Helper()
 	f.started++
-	line := append(wrap, relayBinary(f.t), "work", f.invitation, "--dir", f.scratch)
+	line := append(wrap, cmp.Or(f.workerBin, relayBinary(f.t)), "work", f.invitation, "--dir", f.scratch)
 	p := startProcess(f.t, filepath.Join(f.dir, fmt.Sprint("worker", f.started, ".log")), line[0], nil, append(line[1:], args...)...)
 	p.awaitOutput(`farm-[0-9a-f]{8} takes jobs from work`)
 	return p
@@ -119,6 +124,17 @@ func (f *farm) awaitResults(names ...string) {
 		})
 	}
 	f.jobs.awaitEmpty(waitLimit)
+}
+
+// wantOnlyResults fails the test unless the hub has exactly the given results. A repeated job would add a name.
+func (f *farm) wantOnlyResults(names ...string) {
+	f.t.Helper()
+	got := slices.DeleteFunc(listFiles(f.t, f.results.dir), func(name string) bool { return strings.HasPrefix(name, ".relay/") })
+	slices.Sort(got)
+	slices.Sort(names)
+	if !slices.Equal(got, names) {
+		f.t.Errorf("the results are %q, want %q", got, names)
+	}
 }
 
 // workerDirs returns the directories that running and ended workers have.

@@ -67,6 +67,7 @@ var archivedBy = map[release]map[string]int{
 	seventhRelease: archivedQueues,
 	eighthRelease:  archivedQueues,
 	ninthRelease:   archivedQueues,
+	tenthRelease:   archivedQueues,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -120,6 +121,11 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		}
 		if rel == ninthRelease {
 			checkArchivedTexts(t, dir, archivedDamageTexts)
+		}
+		if !rel.isBefore(tenthRelease) {
+			parts = append(parts, archivedFarm, archivedResults)
+			checkArchivedTexts(t, dir, archivedFarmTexts)
+			checkArchivedTexts(t, dir, archivedResultsTexts)
 		}
 		for _, patterns := range parts {
 			for pattern, least := range patterns {
@@ -222,6 +228,11 @@ func makeReleased(t *testing.T, rel release) {
 	}
 	if rel == ninthRelease {
 		makeReleasedDamage(r.world, rel)
+	}
+	if !rel.isBefore(tenthRelease) {
+		makeReleasedFarm(r.world, rel)
+		makeReleasedResults(r.world, rel)
+		makeReleasedCancellation(r.world, rel)
 	}
 	if !rel.isBefore(sixthRelease) {
 		r.saveTags()
@@ -379,6 +390,7 @@ var archivedState = []string{
 	"data-selective", "data-restored", "data-clone",
 	"data-south", "data-guarded", "data-registry",
 	"data-dispatcher", "data-donor", "data-foreman",
+	"data-farmer", releasedWorkersDir,
 }
 
 // pack writes the archive. It preserves hard links and symbolic links.

@@ -6,6 +6,7 @@ import (
 	"compress/gzip"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -213,5 +214,26 @@ func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, bytes.ReplaceAll(body, []byte(worldPlaceholder), []byte(dir)), h.FileInfo().Mode())
+	return os.WriteFile(path, relocate(h.Name, body, dir), h.FileInfo().Mode())
+}
+
+// servedBytes is the size to which each pads its file "served".
+const servedBytes = 8192
+
+// relocate puts the world's directory into an archived file, and repairs a size or checksums that depend on that path.
+func relocate(name string, body []byte, dir string) []byte {
+	body = bytes.ReplaceAll(body, []byte(worldPlaceholder), []byte(dir))
+	switch {
+	case strings.HasSuffix(name, "/.relay/each/served"):
+		return append(body, bytes.Repeat([]byte("\n"), servedBytes)...)[:servedBytes]
+	case strings.HasSuffix(name, "/.relay/each/outputs"):
+		var log []byte
+		for line := range bytes.SplitSeq(body, []byte("\n")) {
+			if _, text, hasChecksum := bytes.Cut(line, []byte(" ")); hasChecksum {
+				log = fmt.Appendf(log, "%08x %s\n", crc32.Checksum(text, crc32.MakeTable(crc32.Castagnoli)), text)
+			}
+		}
+		return log
+	}
+	return body
 }

@@ -11,9 +11,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
-// Version 0.4.0 is the first that opens today's journal.
+// Version 0.4.0 is the first that opens today's journal, and 0.11.0 the first that publishes results.
 func TestEarlierEachLeavesCompleteResultsAlone(t *testing.T) {
-	forEachReleaseSince(t, thirdRelease, func(t *testing.T, rel release) {
+	withoutResults := releases[slices.Index(releases, thirdRelease):slices.Index(releases, tenthRelease)]
+	forReleases(t, withoutResults, func(t *testing.T, rel release) {
 		old := rel.binary(t)
 		w := newWorld(t)
 		in, out := w.mkdir("in"), w.mkdir("out")

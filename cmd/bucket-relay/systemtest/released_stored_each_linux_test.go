@@ -101,7 +101,10 @@ func makeReleasedChain(w *world, rel release) {
 func (w *world) saveTags() {
 	tags := map[string]string{}
 	buf := make([]byte, 4096)
-	dirs := []string{"out-origin", "in-middle", "out-middle", "in-senders", "in-contested", "in-donor", "in-taker", "out-taker"}
+	dirs := []string{
+		"out-origin", "in-middle", "out-middle", "in-senders", "in-contested", "in-donor", "in-taker", "out-taker",
+		"out-farmer", releasedWorkersDir,
+	}
 	for _, dir := range dirs {
 		for _, name := range listFiles(w.t, w.mkdir(dir)) {
 			n, err := unix.Lgetxattr(filepath.Join(w.dir, dir, name), releasedTagName, buf)

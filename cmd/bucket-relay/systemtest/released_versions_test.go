@@ -32,6 +32,7 @@ var (
 	seventhRelease = releaseOf("0.8.0")
 	eighthRelease  = releaseOf("0.9.0")
 	ninthRelease   = releaseOf("0.10.0")
+	tenthRelease   = releaseOf("0.11.0")
 )
 
 func releaseOf(version string) release { return release(releasetest.Since(version)[0].Commit) }
