@@ -11,7 +11,56 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// The tests in this file combine the command work with 0.10.0, the last release without it.
+// The tests in this file combine the command work with the releases. Version 0.10.0 is the last one without it.
+
+func TestReleasedAndCurrentWorkerAndSender(t *testing.T) {
+	tier.Full(t)
+	tier.Gate(t)
+	t.Parallel()
+	for name, useRelease := range map[string]func(f *farm, bin string){
+		"worker": func(f *farm, bin string) { f.workerBin = bin },
+		"sender": func(f *farm, bin string) { f.hub.bin = bin },
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
+				f := configureFarm(t)
+				useRelease(f, rel.binary(t))
+				checkMixedFarm(t, f)
+			})
+		})
+	}
+}
+
+// checkMixedFarm lets jobs succeed, retries a failed job, and stops the worker during a job.
+func checkMixedFarm(t *testing.T, f *farm) {
+	const script = `case $RELAY_NAME in
+invalid) [ -e "$0/corrected" ] || { echo "no such codec" >&2; exit 65; } ;;
+slow) echo begun; exec sleep 600 ;;
+esac
+cp "$1" "$2.out"`
+	f.hub.startReady()
+	f.invite()
+	f.mustRun("clusters", "set", "work", "--failover-after", "never") // only the worker's departure can move a job
+	worker := f.startWorker("--grace", "100ms", "--", "sh", "-c", script, f.dir, "{}", "{result}")
+	f.submit("a", "b", "c")
+	f.awaitResults("a", "b", "c")
+
+	f.submit("invalid")
+	f.hub.awaitMatch("dead ls --workers", "invalid", "no such codec")
+	f.writeFile(filepath.Join(f.dir, "corrected"), "")
+	f.mustRun("dead", "retry", "--workers", "--all")
+	f.awaitResults("invalid")
+
+	f.submit("slow", "waiting")
+	worker.awaitOutput("begun")
+	worker.stop()
+	f.wantNoTrace()
+	next := f.startWorker(copyJob...)
+	f.awaitResults("slow", "waiting")
+	next.stop()
+	f.wantNoTrace()
+	f.wantOnlyResults("a.out", "b.out", "c.out", "invalid.out", "slow.out", "waiting.out")
+}
 
 func TestReleasedMemberIsNamedByAnInvitationForWorkers(t *testing.T) {
 	tier.Full(t)
