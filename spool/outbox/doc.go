@@ -21,6 +21,7 @@
 //	    digests/<id>, <id>-<queue hash>   the seal of a waiting file, or the receipt of a retained one; see digest.go
 //	    positions/                        the first ids of moved and resent files; see position.go
 //	    first-ids/                        the ids that files had at a worker before `queue move`; see firstids.go
+//	    jobs/, deletions/                 the failures of jobs, and what workers must delete; see jobrecords.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
 //	    moved/<queue>                     the same for the files that may have moved between workers
 //	    links/                            the witness; see relink.go

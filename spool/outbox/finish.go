@@ -83,6 +83,7 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 	q.forget(gone...)
 	o.digests.remove(records...)
 	o.firstIDs.remove(gone)
+	o.removeJobRecords(gone)
 	o.positions.remove(records)
 	return errs, nil
 }

@@ -122,6 +122,8 @@ func (o *Outbox) createParts() {
 	o.digests = &digestStore{relay: relay, shared: o.dirs.shared.Dir, ids: ids}
 	o.positions = &positionStore{ids: ids, relay: relay, log: o.log, place: o.String()}
 	o.firstIDs = &firstIDStore{relay: relay, positions: o.positions}
+	o.jobs = newRecordDir(relay, jobsName)
+	o.deletions = newRecordDir(relay, deletionsName)
 	o.resent = &resentRecords{relay: relay}
 	o.writers = &writers{finder: o.finder, grace: cfg.Grace, settleUnseen: cfg.SettleUnseen}
 	o.claims = &claimer{
@@ -348,7 +350,7 @@ func (o *Outbox) loadPositions() error {
 	filesWait := len(o.queues.all()) > 0 || o.dead.total() > 0
 	o.positions.load(filesWait)
 	o.firstIDs.load(filesWait)
-	return nil
+	return o.loadJobRecords(filesWait)
 }
 
 func (o *Outbox) checkQueueLinks() error {

@@ -45,6 +45,8 @@ type Outbox struct {
 	digests   *digestStore
 	positions *positionStore
 	firstIDs  *firstIDStore
+	jobs      *recordDir
+	deletions *recordDir
 	conflicts *Conflicts
 	resent    *resentRecords
 	writers   *writers
