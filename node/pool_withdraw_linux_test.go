@@ -72,9 +72,11 @@ func TestWorkerThatIsOffDropsWithdrawnJobsWhenItReturns(t *testing.T) {
 		w.stop()
 		p.submit(2)
 		done := s.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Unsent: 2, Deferred: 3})
-		if len(done.Notes) != 1 || !strings.Contains(done.Notes[0], "unless this node restarts") {
+		if len(done.Notes) != 1 || !strings.Contains(done.Notes[0], "when it returns") {
 			t.Errorf("the notes are %q", done.Notes)
 		}
+		s.stop()
+		s.start()
 		time.Sleep(time.Minute)
 		p.submit(1)
 		w.start()

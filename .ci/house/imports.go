@@ -76,9 +76,11 @@ var allowedImports = map[string][]string{
 	"node/nodetest/linktest":         {"httpapi", "spool"},
 	"node/sending/delivery/schedule": {},
 	"node/sending/delivery/balance":  {"spool"},
+	"node/sending/delivery/job":      {"spool"},
 	"node/sending/delivery": {
 		"node/config/sendwindow", "node/history", "httpapi/transfer/link", "httpapi/transfer/patch",
 		"node/config/routing", "spool", "fsm", "node/sending/delivery/schedule", "node/sending/delivery/balance", "spool/longlock",
+		"node/sending/delivery/job",
 	},
 	"node/network/consensus/voters": {"fsm"},
 	"node/network/consensus/wire":   {},

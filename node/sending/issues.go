@@ -49,6 +49,7 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		all = append(all, issue)
 	}
 	all = append(all, queueIssues(s.Queues)...)
+	all = append(all, s.failedJobIssues()...)
 	all = append(all, s.retainedIssues()...)
 	all = append(all, s.obstacleIssues()...)
 	if s.Stats.Dead > s.countObstructed() { // dead letters are undelivered and are not retried automatically

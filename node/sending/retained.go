@@ -15,8 +15,8 @@ import (
 )
 
 // This file warns before retained files reach the limit of a queue or fill the disk of an outbox. Their age
-// alone is no problem, because a consumer may run once a day. Failed files are none either: the inbox that
-// has the dead letters is stuck, and one alarm is enough.
+// alone is no problem, because a consumer may run once a day. A failed file is one only if no inbox
+// reports its dead letter, because one alarm is enough.
 //
 // The texts contain only rounded numbers, because each change of a text costs a site a report.
 
@@ -70,6 +70,19 @@ func retainedOf(queues []delivery.QueueStatus, table fsm.Table, onDisk int) (tot
 		return Retained{}
 	}
 	return total
+}
+
+// failedJobIssues returns the alarm for the failed jobs that only their sender knows.
+func (s Status) failedJobIssues() []health.Issue {
+	jobs := 0
+	for _, q := range s.Queues {
+		jobs += q.Retained.Unattended
+	}
+	if jobs == 0 {
+		return nil
+	}
+	c := spool.Stuck(spool.CodeDeadLetters, "jobs have failed at their workers", delivery.FailedRemedy(""))
+	return []health.Issue{s.subject().Issue("failed jobs", c).Affecting(jobs, time.Time{})}
 }
 
 // retainedIssues returns a warning for each limit that the retained files approach.

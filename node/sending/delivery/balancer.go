@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -87,6 +86,15 @@ func (u *Uploader) wakeBalancer(cluster fsm.ClusterName) {
 	}
 }
 
+// wakeBalancerIfAny wakes the balancer of a cluster, also if its timer runs.
+func (u *Uploader) wakeBalancerIfAny(cluster fsm.ClusterName) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if b := u.router.balancers[cluster]; b != nil {
+		b.signal()
+	}
+}
+
 func (b *balancer) signal() { await.Signal(b.wake) }
 
 func (b *balancer) loop() {
@@ -121,20 +129,17 @@ func (b *balancer) step(now time.Time) (next time.Time) {
 	if isActive {
 		next = now.Add(shareWait)
 		b.startMoves(cl, views)
-		startGiveBacks(cl, views)
 	}
 	for i, q := range cl.listed {
+		if mayAsk {
+			q.worker.releaseIfEmpty(views[i])
+		}
 		if !isActive {
 			q.worker.expireLoad()
-		}
-		needsPoll := isActive || (mayAsk && views[i].hasFollowUps)
-		if !needsPoll {
 			continue
 		}
-		if isActive {
-			q.worker.startWatch(b.signal)
-		}
-		next = cmp.Or(next, now.Add(shareWait))
+		q.worker.emptyLeaving(views[i], cl.known)
+		q.worker.startWatch(b.signal)
 		if at := q.worker.startPoll(isBusy, b.signal); !at.IsZero() && at.Before(next) {
 			next = at
 		}
@@ -162,7 +167,6 @@ func (b *balancer) needsLoads(cl clusterView, views []workerView, hasPending boo
 func (b *balancer) startMoves(cl clusterView, views []workerView) {
 	workers := workersForMoves(views)
 	advanceTurns(cl.listed, workers)
-	b.recordLosses(cl, workers, views)
 	for _, i := range balance.Takers(workers) {
 		taker := cl.listed[i].worker
 		if workers[i].State == balance.Working {
@@ -200,18 +204,6 @@ func (b *balancer) startMoves(cl clusterView, views []workerView) {
 	}
 	for i, q := range cl.listed {
 		q.worker.setWasFull(views[i].IsLimited() && views[i].Limit <= views[i].Unread+views[i].Running)
-	}
-}
-
-// recordLosses counts the loss of each lost worker against its jobs, before they move.
-func (b *balancer) recordLosses(cl clusterView, workers []balance.Worker, views []workerView) {
-	for i, w := range workers {
-		if w.State != balance.Lost || w.IsDraining || views[i].held == 0 {
-			continue
-		}
-		for _, q := range cl.known {
-			b.uploader.losses.record(q, func(h *holder) bool { return h.to == cl.listed[i] })
-		}
 	}
 }
 

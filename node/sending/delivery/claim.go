@@ -88,7 +88,11 @@ func (u *Uploader) attach(files *outbox.Queue) {
 	switch {
 	case files.IsDetached():
 	case collector != "":
-		u.queueLocked(cluster, fsm.CollectorID(collector)).attach(files)
+		q := u.queueLocked(cluster, fsm.CollectorID(collector))
+		if !q.attached() && u.router.Table.InvitesWorkers(cluster) {
+			u.recallWorkerLocked(q, "")
+		}
+		q.attach(files)
 	case u.router.unassigned[cluster] == nil && u.ctx.Err() == nil:
 		uq := &unassignedQueue{env: &u.environment, uploader: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
 		u.router.unassigned[cluster] = uq

@@ -46,3 +46,8 @@ func (e *environment) nodeName(node string) string {
 	}
 	return ""
 }
+
+// unusedID returns an id of the outbox that no file has.
+func (e *environment) unusedID() spool.ID {
+	return spool.ID{Spool: e.outbox.SpoolID(), Epoch: 1, Seq: 1}
+}

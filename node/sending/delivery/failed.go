@@ -3,11 +3,12 @@ package delivery
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -90,7 +91,7 @@ func (ff *FailedFiles) Remove(ctx context.Context, match func(FailedFile) bool) 
 }
 
 func keepsDeadLetters(at *jobsAt) message.Text {
-	return message.Format("%s; it deletes its dead letters of these files when it returns, unless this node restarts first", at.problem())
+	return message.Format("%s; it deletes its dead letters of these files when it returns", at.problem())
 }
 
 // selectJobs calls ff.selects for each failed file.
@@ -120,7 +121,7 @@ func (ff *FailedFiles) change(ctx context.Context, match func(FailedFile) bool, 
 			changed += n
 			firstErr = cmp.Or(firstErr, err)
 		}
-		if changed > 0 && at.failure != nil {
+		if changed > 0 && at.failure != nil && at.target.listed {
 			ff.mu.Lock()
 			defer ff.mu.Unlock()
 			ff.notes = append(ff.notes, note(at))
@@ -132,9 +133,9 @@ func (ff *FailedFiles) change(ctx context.Context, match func(FailedFile) bool, 
 func (ff *FailedFiles) changeBatch(
 	ctx context.Context, at *jobsAt, b *jobBatch, match func(FailedFile) bool, apply failedChange,
 ) (int, error) {
-	release, busyErr := b.reserve(false)
+	busyErr := b.queue.reserve(b, false)
 	if busyErr == nil {
-		defer release()
+		defer b.queue.endReservation(b)
 	}
 	files, whys := b.explain(ctx, at)
 	if err := ctx.Err(); err != nil {
@@ -159,98 +160,125 @@ func (ff *FailedFiles) changeBatch(
 
 func (ff *FailedFiles) retry(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
 	isOrdered := ff.uploader.outbox.Ordered()
-	if !isOrdered && (at.target.isWorker || at.failure != nil) {
+	if !isOrdered && (at.target.isWorker || at.failure != nil || len(b.unsettled(files)) < len(files)) {
 		return ff.sendAgain(ctx, at, b, files)
 	}
 	if jobs := at.act(ctx, spool.JobRetry, b.idsOf(files)); jobs == nil {
 		return 0, mustActThere(at, "dead retry")
 	}
-	b.setPending(files)
+	b.change(files, func(j job.Job) job.Job { return j.Report(spool.Processing{State: spool.ProcessingPending}) })
 	return len(files), nil
 }
 
 // sendAgain queues files under new ids. Their dead letters go only afterwards: a crash in between leaves a needless dead
 // letter, whereas in the other order the sender would take the files for discarded.
 func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
-	files, damageErr := intactFiles(ctx, b, files)
+	files, damageErr := b.intact(ctx, files)
 	if len(files) == 0 {
 		return 0, damageErr
 	}
-	u, from := ff.uploader, b.holder.from.files
-	target, err := ff.queueForRetry(b.queue, files)
-	if err != nil {
-		return 0, err
+	var to fsm.CollectorID // any collector, if the cluster allows that
+	if !ff.uploader.clusterView(b.queue.cluster).isModeOne || slices.ContainsFunc(files, (*retainedFile).Fixed) {
+		to = b.queue.id
 	}
-	ids := b.idsOf(files)
-	items := b.reclaim(files)
-	if err := from.RecordFirstIDs(items); err != nil {
-		u.cfg.Logger.Warn("cannot record the ids of retried files, so they get new file ids", "queue", from.Name(), "err", err)
+	n, err := b.requeue(files, slices.Repeat([]*file{{duplicate: true}}, len(files)), to, reasonRetried)
+	if err != nil { // any dead letter may be the only copy
+		return n, err
 	}
-	for i := range items {
-		items[i].Note = &file{duplicate: true}
-	}
-	moved, left, err := u.events.move(context.WithoutCancel(ctx), from, target, items, reasonRetried)
-	from.Return(left...)
-	target.Return(moved...)
-	u.attach(target)
-	if len(moved) < len(items) { // any dead letter may be the only copy
-		return len(moved), cmp.Or(err, errors.New("a file has vanished from its queue"))
-	}
-	if jobs := at.act(ctx, spool.JobDiscard, ids); jobs == nil && !at.isOlder() {
-		at.collector.worker.discards.add(at.collector, ids)
-	}
-	return len(moved), damageErr
-}
-
-// queueForRetry returns the unassigned queue if any collector of the cluster may take the files, and otherwise
-// their own queue.
-func (ff *FailedFiles) queueForRetry(q *queue, files []*retainedFile) (*outbox.Queue, error) {
-	isFixed := func(f *retainedFile) bool { return f.Fixed() }
-	if !ff.uploader.clusterView(q.cluster).isModeOne || slices.ContainsFunc(files, isFixed) {
-		return q.dir.files, nil
-	}
-	return ff.uploader.outbox.Queue(outbox.QueueName(string(q.cluster), ""))
-}
-
-// intactFiles returns the files whose copies match their receipts, and an error if there are others. The dead letter
-// of any other file may be its only good copy.
-func intactFiles(ctx context.Context, b *jobBatch, files []*retainedFile) (intact []*retainedFile, damageErr error) {
-	for _, f := range files {
-		_, release, err := b.queue.env.reader.open(ctx, b.holder.from.files, &file{item: b.itemOf(f)}, hashFirst)
-		if release != nil {
-			release()
-		}
-		if err != nil {
-			damageErr = message.Errorf("%w: the sender's copy is missing or has changed; run %s", ErrNotChanged,
-				message.RunAtCollector(b.holder.to.id, "dead retry", message.Choice("ID")))
-			continue
-		}
-		intact = append(intact, f)
-	}
-	return intact, damageErr
+	b.discard(ctx, at, files)
+	return n, damageErr
 }
 
 func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
-	ids := b.idsOf(files)
-	jobs := at.act(ctx, spool.JobDiscard, ids)
+	kept := b.discard(ctx, at, files)
 	if at.isOlder() {
 		return 0, mustActThere(at, "dead rm")
 	}
-	if jobs == nil {
-		at.collector.worker.discards.add(at.collector, ids)
-		return b.drop(ctx, at, files)
-	}
-	var gone []*retainedFile
-	for i, f := range files {
-		if isGone(jobs[i].State) {
-			gone = append(gone, f)
-		}
-	}
-	n, err := b.drop(ctx, at, gone)
+	gone := slices.DeleteFunc(slices.Clone(files), func(f *retainedFile) bool { return slices.Contains(kept, f) })
+	n, err := b.drop(ctx, gone)
 	if err != nil || n == len(files) {
 		return n, err
 	}
 	return n, fmt.Errorf("%w: its inbox has retried it, or cannot find its dead letter", ErrNotChanged)
+}
+
+// discard has the holder delete its dead letters of reserved files, and returns the files that it has kept. A settled job
+// is normally deleted already, so the sender does not wait for that response.
+func (b *jobBatch) discard(ctx context.Context, at *jobsAt, files []*retainedFile) (kept []*retainedFile) {
+	unsettled := b.unsettled(files)
+	if len(unsettled) < len(files) && at.target.listed {
+		at.collector.followUps.add(spool.JobDiscard, b.idsOf(files))
+	}
+	for i, report := range at.discard(ctx, b.idsOf(unsettled)) {
+		if !isGone(report.State) {
+			kept = append(kept, unsettled[i])
+		}
+	}
+	return kept
+}
+
+// unsettled returns the reserved files among files whose holder still has a say.
+func (b *jobBatch) unsettled(files []*retainedFile) (unsettled []*retainedFile) {
+	for i, f := range b.files {
+		if !b.jobs[i].IsSettled && slices.Contains(files, f) {
+			unsettled = append(unsettled, f)
+		}
+	}
+	return unsettled
+}
+
+// explanation says why and when a retained file has failed.
+type explanation struct {
+	storedFailure
+	hasText   bool // the holder has stated the cause
+	isSettled bool
+}
+
+// explain returns the files of a batch that are failed, with their failures. It asks the holder unless the job is settled,
+// and otherwise uses the record.
+func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedFile, whys []explanation) {
+	jobs := b.holder.failedAmong(b.files)
+	asked := slices.DeleteFunc(slices.Clone(b.files), func(f *retainedFile) bool { return jobs[f].State != job.Failed || jobs[f].IsSettled })
+	reports := map[*retainedFile]spool.Job{}
+	for i, report := range at.act(ctx, spool.JobExplain, b.idsOf(asked)) {
+		reports[asked[i]] = report
+	}
+	for _, f := range b.files {
+		j, isFailed := jobs[f]
+		report, hasReport := reports[f]
+		if hasReport && report.State != spool.ProcessingFailed { // an operator has acted at the inbox
+			b.queue.queryBy(b.holder.to, time.Time{})
+			continue
+		}
+		if !isFailed {
+			continue
+		}
+		why := explanation{isSettled: j.IsSettled}
+		if report.Failure.Code != "" {
+			why.storedFailure = failureOf(j, report)
+		} else if r := b.holder.from.jobRecordOf(b.itemOf(f)); r.Failure != nil && r.Holder == b.holder.to.id {
+			why.storedFailure = *r.Failure
+		}
+		why.hasText = why.Cause != ""
+		why.Code = cmp.Or(why.Code, string(spool.ProcessingUnknown))
+		why.Cause = cmp.Or(why.Cause, j.Reason)
+		failed = append(failed, f)
+		whys = append(whys, why)
+	}
+	return failed, whys
+}
+
+// failedAmong returns the jobs of those files that the holder still lists as failed. It takes mu.
+func (h *holder) failedAmong(files []*retainedFile) map[*retainedFile]job.Job {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	jobs := map[*retainedFile]job.Job{}
+	for _, f := range files {
+		if f.job().State == job.Failed && h.has(f) {
+			jobs[f] = f.job()
+		}
+	}
+	return jobs
 }
 
 // isGone reports whether a file with this state after [spool.JobDiscard] has left its inbox unprocessed.
@@ -271,11 +299,11 @@ func failedFile(at *jobsAt, it outbox.Item, why explanation) FailedFile {
 		Size:      it.Size,
 		Cluster:   at.collector.cluster,
 		Collector: at.collector.id,
-		Failure:   why.Failure,
-		At:        cmp.Or(why.at, it.Since).UTC(),
+		Failure:   spool.Failure{Code: why.Code, Attempts: why.Attempts, Cause: why.Cause, Output: why.Output},
+		At:        cmp.Or(why.At, it.Since).UTC(),
 	}
 	switch {
-	case why.hasText:
+	case why.hasText, why.isSettled:
 	case at.isOlder():
 		file.Note = message.Format("%s; %s shows the error texts", at.problem(), message.RunAtCollector(at.collector.id, "dead ls"))
 	case at.failure != nil:

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -159,17 +160,10 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 		}
 		items[i].Note = next
 	}
-	var moved []outbox.Item
-	left := items
-	target, err := fo.env.outbox.Queue(outbox.QueueName(string(q.cluster), string(to)))
-	if err == nil {
-		fo.mu.Lock()
-		reason := fo.collector.failureText()
-		fo.mu.Unlock()
-		moved, left, err = fo.env.events.move(fo.env.ctx, q.dir.files, target, items, reason)
-		target.Return(moved...)
-		q.uploader.attach(target) // also without moved files: moves that are not durable yet appear later
-	}
+	fo.mu.Lock()
+	reason := fo.collector.failureText()
+	fo.mu.Unlock()
+	moved, left, err := q.requeue(fo.env.ctx, items, to, reason)
 	q.dir.setFault(opMove, err)
 	if err != nil {
 		fo.mu.Lock()
@@ -181,7 +175,20 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 		kept[i] = newFile(it, time.Now())
 	}
 	q.release(len(files), kept)
-	return len(moved)
+	return moved
+}
+
+// requeue gives items that the caller owns to the queue of a collector of the cluster, under new ids. If to is empty, they
+// become unassigned. It returns their number, and the items that the caller still owns.
+func (q *queue) requeue(ctx context.Context, items []outbox.Item, to fsm.CollectorID, reason string) (int, []outbox.Item, error) {
+	target, err := q.env.outbox.Queue(outbox.QueueName(string(q.cluster), string(to)))
+	if err != nil {
+		return 0, items, err
+	}
+	moved, left, err := q.env.events.move(ctx, q.dir.files, target, items, reason)
+	target.Return(moved...)
+	q.uploader.attach(target) // also without moved files: moves that are not durable yet appear later
+	return len(moved), left, err
 }
 
 // preferredFor returns the collector that the file's routing key selects among ids.

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
+
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
@@ -43,6 +45,7 @@ type file struct {
 	firstClaim spool.Position // of its last offer, like wins
 	wins       bool
 
+	job     job.Job               // has the counts of earlier workers
 	outcome spool.ProcessingState // the final state of a retained file; otherwise empty
 }
 
@@ -135,6 +138,7 @@ func (f *file) forNextQueue() *file {
 		damage:     f.damage,
 		duplicate:  f.duplicate || f.inDoubt(),
 		wasUnread:  f.wasUnread,
+		job:        f.job,
 	}
 }
 

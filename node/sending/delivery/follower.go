@@ -68,7 +68,7 @@ type Follower struct {
 // Follow starts a Follower. The caller must close it.
 func (u *Uploader) Follow() *Follower {
 	f := &Follower{uploader: u, began: time.Now(), done: make(chan struct{}), reports: map[*queue]bool{}}
-	f.finished, f.discarded = f.countOutcomes()
+	f.finished, f.discarded = f.uploader.countOutcomes()
 	ctx, cancel := context.WithCancel(context.Background())
 	f.cancel = cancel
 	ctx, leave, err := u.enter(ctx)
@@ -78,7 +78,7 @@ func (u *Uploader) Follow() *Follower {
 	}
 	u.followers.Add(1)
 	for _, q := range u.allQueues() {
-		hurry(q)
+		q.hurry()
 	}
 	go func() {
 		defer close(f.done)
@@ -106,7 +106,7 @@ func (f *Follower) HasEnded(b *outbox.Barrier) (hasEnded, hasFailures bool) {
 		if err != nil || h.queue == nil {
 			return 0
 		}
-		ended, failed := countEnded(h.queue, covers, f.began)
+		ended, failed := h.queue.countEnded(covers, f.began)
 		hasFailures = hasFailures || failed > 0
 		return ended
 	})
@@ -115,7 +115,7 @@ func (f *Follower) HasEnded(b *outbox.Barrier) (hasEnded, hasFailures bool) {
 
 // State never waits for the disk.
 func (f *Follower) State() Following {
-	finished, discarded := f.countOutcomes()
+	finished, discarded := f.uploader.countOutcomes()
 	hasRetained := finished > f.finished || f.uploader.outbox.Stats().Retained > 0
 	routes := f.uploader.routes()
 	invitesWorkers := slices.ContainsFunc(routes.Selectable(), routes.Table.InvitesWorkers)
@@ -153,7 +153,7 @@ func (f *Follower) ask(ctx context.Context) (isDecided bool) {
 			collectors = append(collectors, newJobsAt(q))
 		}
 	}
-	unusedKey := spool.ID{Spool: u.outbox.SpoolID(), Epoch: 1, Seq: 1}.String()
+	unusedKey := u.unusedID().String()
 	var mu sync.Mutex
 	reports := map[*queue]bool{}
 	_ = forEachCollector(collectors, func(at *jobsAt) error {
@@ -180,10 +180,10 @@ func (f *Follower) ask(ctx context.Context) (isDecided bool) {
 func (f *Follower) heldLoop(ctx context.Context) {
 	var last HeldFile
 	var backoff retry.Backoff
-	before, _ := f.countOutcomes()
+	before, _ := f.uploader.countOutcomes()
 	for pause := heldAfter / 2; await.Sleep(ctx, pause); {
 		var found HeldFile
-		finished, _ := f.countOutcomes()
+		finished, _ := f.uploader.countOutcomes()
 		if finished == before {
 			found = f.findHeld(ctx)
 		} else {
@@ -230,19 +230,23 @@ func (f *Follower) findHeld(ctx context.Context) (first HeldFile) {
 }
 
 // countOutcomes returns the number of files that were processed or discarded since the start, and of the latter alone.
-func (f *Follower) countOutcomes() (finished, discarded uint64) {
-	u := f.uploader
+func (u *Uploader) countOutcomes() (finished, discarded uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	finished = u.retirement.processed + u.retirement.discarded
 	discarded = u.retirement.discarded
 	for _, q := range u.queues {
-		q.mu.Lock()
-		finished += q.retention.processed + q.retention.discarded
-		discarded += q.retention.discarded
-		q.mu.Unlock()
+		processed, dropped := q.retention.outcomes()
+		finished += processed + dropped
+		discarded += dropped
 	}
 	return finished, discarded
+}
+
+func (rt *retention) outcomes() (processed, discarded uint64) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return rt.processed, rt.discarded
 }
 
 func heldFile(at *jobsAt, name string, age time.Duration) HeldFile {
@@ -256,18 +260,19 @@ func heldFile(at *jobsAt, name string, age time.Duration) HeldFile {
 }
 
 // countEnded counts the covered files of a queue that are failed or final at their holders, and the failed ones alone.
-// It skips a holder that was not asked since the given time, because an operator may have retried the files there.
-func countEnded(q *queue, covers func(*outbox.RetainedFile) bool, since time.Time) (ended, failed int) {
+// A failure that is not settled counts only if its holder was asked since the given time, because an operator may have
+// retried the file there.
+func (q *queue) countEnded(covers func(*outbox.RetainedFile) bool, since time.Time) (ended, failed int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, h := range q.retention.holders {
 		isOutdated := h.askedAt.Before(since) && !h.target.hasLeft()
-		if h.failed+h.behind == 0 || isOutdated {
+		if h.failed+h.behind == 0 {
 			continue
 		}
 		for _, f := range h.files {
 			state := f.state().State
-			isEnded := state == spool.ProcessingFailed || state.Final()
+			isEnded := f.job().IsSettled || (f.job().HasEnded() && !isOutdated)
 			if !isEnded || !covers(&f.RetainedFile) {
 				continue
 			}
@@ -281,7 +286,7 @@ func countEnded(q *queue, covers func(*outbox.RetainedFile) bool, since time.Tim
 }
 
 // hurry makes a query to each holder of a queue due.
-func hurry(q *queue) {
+func (q *queue) hurry() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, h := range q.retention.holders {

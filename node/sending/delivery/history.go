@@ -107,9 +107,9 @@ func (r *recorder) movedBetweenWorkers(m *move, req *request, now time.Time) {
 			items = append(items, f.item)
 		}
 	}
-	r.record(history.Moved, m.holder.to.name, items, func(i int, e *history.Event) {
+	r.record(history.Moved, m.batch.holder.to.name, items, func(i int, e *history.Event) {
 		e.At = now
-		e.FormerID = m.queue.idAt(m.holder.to, items[i].ID).String()
+		e.FormerID = m.queue.idAt(m.batch.holder.to, items[i].ID).String()
 		e.ID = m.queue.idAt(m.taker.queue, items[i].ID).String()
 		e.To = m.taker.queue.name
 		e.Reason = m.reason()

@@ -7,6 +7,8 @@ import (
 	"time"
 	"unique"
 
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
+
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -27,12 +29,13 @@ type holder struct {
 	holding
 	target queryTarget
 
-	moving   int       // files that a move or an operator has reserved
-	querying bool      // a query is in flight, or the files that it has finished are being removed
-	round    uint32    // counts the rounds of queries; see query.go
-	queryAt  time.Time // when the next query is due
-	askedAt  time.Time // when the last query has ended, with or without a response
-	backoff  retry.Backoff
+	moving    int       // files that a move or an operator has reserved
+	querying  bool      // a query is in flight, or the files that it has finished are being removed
+	round     uint32    // counts the rounds of queries; see query.go
+	queryAt   time.Time // when the next query is due
+	askedAt   time.Time // when the last query has ended, with or without a response
+	backoff   retry.Backoff
+	isHurried bool // the worker has had news since the query in flight began
 	// quickRetries is how many more failed queries are repeated within seconds, because the collector has just returned.
 	quickRetries int
 	// recoveries counts how often the receipts were forgotten since the collector last knew all files of a query.
@@ -41,16 +44,16 @@ type holder struct {
 
 // holding is the part of a holder that is lost when the queue forgets the receipts.
 type holding struct {
-	files  []*retainedFile // oldest first
-	bytes  int64
-	failed int // files in the state failed
-	behind int // files in a final state; only an ordered queue keeps them
+	files   []*retainedFile // oldest first
+	bytes   int64
+	failed  int // files in the state failed
+	settled int // the failed files that are not asked for any more
+	behind  int // files in a final state; only an ordered queue keeps them
 
-	unstored     unstored
-	immovable    immovable
-	failedMoves  failedMoves
-	rechecks     rechecks
-	explanations explanations
+	unstored    unstored
+	immovable   immovable
+	failedMoves failedMoves
+	rechecks    rechecks
 
 	query    *query          // the query whose response is awaited, or nil
 	leads    []*retainedFile // the files whose state the last query has changed, oldest first
@@ -65,13 +68,13 @@ type holding struct {
 // every field counts.
 type retainedFile struct {
 	outbox.RetainedFile
-	processing unique.Handle[spool.Processing] // the last response; zero before the first
-	round      uint32                          // the last round that has asked for the file or must not
+	current unique.Handle[job.Job] // zero for a new job before the first response
+	round   uint32                 // the last round that has asked for the file or must not
 
-	isMoving bool // a move or an operator has reserved the file, so responses about it are ignored
-	binding  binding
-	travels  travels
-	stalls   *stalls // nil unless the file has moved while it was stalled
+	isReserved bool // a move or an operator has reserved the file, so responses about it are ignored
+	binding    binding
+	travels    travels
+	stalls     *stalls // nil unless the file has moved while it was stalled, or for its retry
 }
 
 func newRetainedFiles(retained []outbox.RetainedFile) []*retainedFile {
@@ -82,12 +85,21 @@ func newRetainedFiles(retained []outbox.RetainedFile) []*retainedFile {
 	return files
 }
 
-// state returns the collector's last response for the file. It is zero before the first.
-func (f *retainedFile) state() spool.Processing {
-	if f.processing == (unique.Handle[spool.Processing]{}) {
-		return spool.Processing{}
+func (f *retainedFile) job() job.Job {
+	if f.current == (unique.Handle[job.Job]{}) {
+		return job.Job{}.Assign()
 	}
-	return f.processing.Value()
+	return f.current.Value()
+}
+
+// state returns the job's state in the terms of a query. It is zero before the first response.
+func (f *retainedFile) state() spool.Processing { return f.job().Processing() }
+
+// assign sets the job of a file that no holder lists yet.
+func (f *retainedFile) assign(j job.Job) {
+	if j.Record != (job.Record{}) {
+		f.current = unique.Make(j.Assign())
+	}
 }
 
 // queryTarget is what a holder needs to know of its collector. It is a copy, because no goroutine may hold
@@ -141,7 +153,7 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 	case h.isDeparted(): // no query would end the report of a failure
 		h.failure = nil
 		h.failures = 0
-	case !t.listed && len(h.files) > 0:
+	case !t.listed && len(h.files) > h.settled:
 		h.distrust = causeUnlisted
 	}
 }
@@ -178,10 +190,14 @@ func (h *holder) has(f *retainedFile) bool {
 }
 
 // retain retains the files of a request whose receipts ask for it.
-func (h *holder) retain(r *request, items []outbox.Item, now time.Time) {
+func (h *holder) retain(r *request, retained []*file, now time.Time) {
 	h.target.node = r.node
 	h.target.link = r.link
-	h.add(newRetainedFiles(h.from.files.Retain(items)), now)
+	files := newRetainedFiles(h.from.files.Retain(itemsOf(retained)))
+	for i, f := range files {
+		f.assign(retained[i].job)
+	}
+	h.add(files, now)
 	if r.storeErr != nil {
 		h.unstored = unstored{err: r.storeErr, upTo: h.idOf(h.files[len(h.files)-1]), since: cmp.Or(h.unstoredSince(), now)}
 	}
@@ -190,7 +206,7 @@ func (h *holder) retain(r *request, items []outbox.Item, now time.Time) {
 // add adds files that have just got their receipts. If the holder was not waiting for the consumer, the
 // pauses between queries start again at their minimum.
 func (h *holder) add(files []*retainedFile, now time.Time) {
-	if len(h.files) == h.failed+h.behind {
+	if len(h.files) == h.failed+h.behind && h.target.link != nil {
 		if h.recoveries <= 1 { // otherwise the pause keeps the repeats apart
 			h.backoff.Reset()
 		}
@@ -223,7 +239,7 @@ func (h *holder) removeAll(files []*retainedFile) {
 		i, _ := h.search(h.idOf(f))
 		at = append(at, i)
 		h.bytes -= f.Size()
-		h.setState(f, spool.Processing{State: spool.ProcessingPending})
+		h.count(f.job(), -1)
 	}
 	at = append(at, len(h.files))
 	kept := h.files[:at[0]]
@@ -238,20 +254,28 @@ func (h *holder) removeAll(files []*retainedFile) {
 }
 
 // setState records a response for a file that is not in a final state.
-func (h *holder) setState(f *retainedFile, p spool.Processing) {
-	if f.state().State == spool.ProcessingFailed {
-		h.failed--
-		if p != f.state() {
-			delete(h.explanations, f)
-		}
+func (h *holder) setState(f *retainedFile, p spool.Processing) { h.setJob(f, f.job().Report(p)) }
+
+// setJob changes the job of a file that is not in a final state.
+func (h *holder) setJob(f *retainedFile, j job.Job) {
+	if f.job().State == job.Failed {
 		f.binding = unbound // an operator may have returned the dead letter to the inbox
 	}
-	f.processing = unique.Make(p)
-	switch {
-	case p.State == spool.ProcessingFailed:
-		h.failed++
-	case p.State.Final():
-		h.behind++
+	h.count(f.job(), -1)
+	f.current = unique.Make(j)
+	h.count(j, 1)
+}
+
+// count adds n to the counts that include a job.
+func (h *holder) count(j job.Job, n int) {
+	switch j.State {
+	case job.Failed:
+		h.failed += n
+	case job.Done, job.Cancelled:
+		h.behind += n
+	}
+	if j.IsSettled {
+		h.settled += n
 	}
 }
 

@@ -1,12 +1,16 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,6 +26,8 @@ import (
 // parallelCollectors limits the collectors that one request of an operator asks at a time.
 const parallelCollectors = 64
 
+var errVanished = errors.New("a file has vanished from its queue")
+
 var errQueueChanging = fmt.Errorf("%w: another command is moving or dropping the files of its queue; repeat this command", ErrNotChanged)
 
 // jobsAt has the selected jobs of one collector. One goroutine uses it.
@@ -32,11 +38,12 @@ type jobsAt struct {
 	failure   *link.Error // of the first request that has failed; no further request follows
 }
 
-// jobBatch has up to spool.MaxJobs files of one holder, oldest first.
+// jobBatch has some files of one holder, oldest first.
 type jobBatch struct {
 	queue  *queue // retains the files
 	holder *holder
 	files  []*retainedFile
+	jobs   []job.Job // of the files when they were reserved
 }
 
 // selectJobs returns the retained files of some queues that selects accepts, by collector. selects runs under the mutex
@@ -44,7 +51,7 @@ type jobBatch struct {
 func selectJobs(queues []*queue, selects func(*holder, *retainedFile) bool) []*jobsAt {
 	byCollector := map[*queue]*jobsAt{}
 	for _, q := range queues {
-		for _, b := range selectBatches(q, selects) {
+		for _, b := range q.selectBatches(selects) {
 			to := b.holder.to
 			if byCollector[to] == nil {
 				byCollector[to] = newJobsAt(to)
@@ -55,19 +62,31 @@ func selectJobs(queues []*queue, selects func(*holder, *retainedFile) bool) []*j
 	return slices.Collect(maps.Values(byCollector))
 }
 
-func selectBatches(q *queue, selects func(*holder, *retainedFile) bool) (batches []*jobBatch) {
+func (q *queue) selectBatches(selects func(*holder, *retainedFile) bool) (batches []*jobBatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, h := range q.retention.holders {
-		var selected []*retainedFile
-		for _, f := range h.files {
-			if !f.state().State.Final() && selects(h, f) {
-				selected = append(selected, f)
-			}
+		batches = append(batches, q.batchesLocked(h, h.files, func(f *retainedFile) bool { return selects(h, f) })...)
+	}
+	return batches
+}
+
+// selectAmong is like selectBatches for some files of one holder.
+func (q *queue) selectAmong(h *holder, files []*retainedFile, selects func(*retainedFile) bool) []*jobBatch {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.batchesLocked(h, files, selects)
+}
+
+func (q *queue) batchesLocked(h *holder, files []*retainedFile, selects func(*retainedFile) bool) (batches []*jobBatch) {
+	var selected []*retainedFile
+	for _, f := range files {
+		if !f.state().State.Final() && selects(f) {
+			selected = append(selected, f)
 		}
-		for files := range slices.Chunk(selected, spool.MaxJobs) {
-			batches = append(batches, &jobBatch{queue: q, holder: h, files: files})
-		}
+	}
+	for files := range slices.Chunk(selected, spool.MaxJobs) {
+		batches = append(batches, &jobBatch{queue: q, holder: h, files: files})
 	}
 	return batches
 }
@@ -96,17 +115,35 @@ func newJobsAt(collector *queue) *jobsAt {
 }
 
 // act applies an action to the files that the collector knows by these ids. It returns nil if the collector has failed,
-// now or earlier. An operator asks, so pauses and send windows do not apply.
-func (at *jobsAt) act(ctx context.Context, action spool.WorkerAction, ids []spool.ID) []spool.Job {
-	if at.failure != nil || len(ids) == 0 {
+// now or earlier. Pauses and send windows do not apply.
+func (at *jobsAt) act(ctx context.Context, action spool.WorkerAction, ids []spool.ID) (jobs []spool.Job) {
+	if at.failure != nil {
 		return nil
 	}
-	report, err := at.target.link.Act(ctx, string(at.collector.cluster), action, keysOf(ids))
-	if err != nil {
-		at.failure = link.ErrorOf(err)
-		return nil
+	for part := range slices.Chunk(ids, spool.MaxJobs) {
+		report, err := at.target.link.Act(ctx, string(at.collector.cluster), action, keysOf(part))
+		if err != nil {
+			at.failure = link.ErrorOf(err)
+			return nil
+		}
+		jobs = append(jobs, report.Jobs...)
 	}
-	return report.Jobs
+	return jobs
+}
+
+// discard is act with [spool.JobDiscard].
+func (at *jobsAt) discard(ctx context.Context, ids []spool.ID) []spool.Job {
+	return at.actOrDefer(ctx, spool.JobDiscard, ids)
+}
+
+// actOrDefer is act for an action that deletes files. A collector that does not respond deletes them when it returns.
+func (at *jobsAt) actOrDefer(ctx context.Context, action spool.WorkerAction, ids []spool.ID) []spool.Job {
+	jobs := at.act(ctx, action, ids)
+	if len(jobs) < len(ids) && !at.isOlder() {
+		at.collector.followUps.add(spool.JobDiscard, ids)
+		at.collector.followUps.store()
+	}
+	return jobs
 }
 
 // isOlder reports whether the collector has declined an action.
@@ -139,33 +176,40 @@ func (b *jobBatch) itemOf(f *retainedFile) outbox.Item {
 	return b.holder.from.files.ItemOf(&f.RetainedFile)
 }
 
-// reserve keeps moves, queries and other operators away from the files until release is called. It omits the files that
+// reserve keeps moves, queries and operators away from the files of a batch until endReservation. It omits the files that
 // have left the holder or are reserved. isOwnChange says that the caller has suspended the queue.
-func (b *jobBatch) reserve(isOwnChange bool) (release func(), err error) {
-	q, h := b.queue, b.holder
+func (q *queue) reserve(b *jobBatch, isOwnChange bool) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	return q.reserveLocked(b, isOwnChange)
+}
+
+// reserveLocked counts the files as loaded, so that an operator's change of the whole queue waits for them.
+func (q *queue) reserveLocked(b *jobBatch, isOwnChange bool) error {
 	if q.order.changing && !isOwnChange {
-		return nil, errQueueChanging
+		return errQueueChanging
 	}
+	h := b.holder
 	mayForget := h.distrust != "" && !isOwnChange // the loop may be about to release the files
 	b.files = slices.DeleteFunc(b.files, func(f *retainedFile) bool {
-		return mayForget || f.isMoving || f.state().State.Final() || !h.has(f)
+		return mayForget || f.isReserved || f.state().State.Final() || !h.has(f)
 	})
-	for _, f := range b.files {
-		f.isMoving = true
+	b.jobs = make([]job.Job, len(b.files))
+	for i, f := range b.files {
+		f.isReserved = true
+		b.jobs[i] = f.job()
 	}
 	h.moving += len(b.files)
 	q.loaded += len(b.files)
-	return b.release, nil
+	return nil
 }
 
-// release ends the reservation. A file that has left stays marked, so that the response to an earlier query skips it.
-func (b *jobBatch) release() {
-	q, h := b.queue, b.holder
+// endReservation ends a reservation. A file that has left stays marked, so that the response to an earlier query skips it.
+func (q *queue) endReservation(b *jobBatch) {
+	h := b.holder
 	q.mu.Lock()
 	for _, f := range b.files {
-		f.isMoving = !h.has(f)
+		f.isReserved = !h.has(f)
 	}
 	h.moving -= len(b.files)
 	finished := h.takeFinished() // in an ordered queue, they have waited behind the files that have left
@@ -175,25 +219,67 @@ func (b *jobBatch) release() {
 	q.removeFinished(finished)
 }
 
-// reclaim takes reserved files from their holder, and returns their items. The caller owns them.
-func (b *jobBatch) reclaim(files []*retainedFile) []outbox.Item {
-	b.queue.mu.Lock()
-	b.holder.removeAll(files)
-	b.queue.mu.Unlock()
+// reclaim takes reserved files from the holder, and returns their items. The caller owns them. It takes mu.
+func (h *holder) reclaim(files []*retainedFile) []outbox.Item {
+	h.mu.Lock()
+	h.removeAll(files)
+	h.mu.Unlock()
 	retained := make([]*outbox.RetainedFile, len(files))
 	for i, f := range files {
 		retained[i] = &f.RetainedFile
 	}
-	return b.holder.from.files.Reclaim(retained)
+	return h.from.files.Reclaim(retained)
+}
+
+// requeue is [queue.requeue] for reserved files, which keep their file ids. notes has the state with which each file
+// continues. A file that does not move waits in its queue, and the error is then not nil.
+func (b *jobBatch) requeue(files []*retainedFile, notes []*file, to fsm.CollectorID, reason string) (int, error) {
+	q := b.queue
+	items := b.holder.reclaim(files)
+	q.dir.keepFileIDs(items)
+	for i := range items {
+		items[i].Note = notes[i]
+	}
+	n, left, err := q.requeue(context.WithoutCancel(q.env.ctx), items, to, reason)
+	q.dir.files.Return(left...)
+	if n < len(items) {
+		return n, cmp.Or(err, errVanished)
+	}
+	return n, nil
+}
+
+// intact returns the files whose copies match their receipts, and an error if there are others. The holder may have the
+// only good copy of such a file.
+func (b *jobBatch) intact(ctx context.Context, files []*retainedFile) (intact []*retainedFile, damageErr error) {
+	for _, f := range files {
+		if b.queue.isIntact(ctx, b.itemOf(f)) {
+			intact = append(intact, f)
+		}
+	}
+	if len(intact) == len(files) {
+		return intact, nil
+	}
+	return intact, message.Errorf("%w: the sender's copy is missing or has changed; run %s", ErrNotChanged,
+		message.RunAtCollector(b.holder.to.id, "dead retry", message.Choice("ID")))
+}
+
+// isIntact reads a file of the queue, and compares it with its seal or its receipt.
+func (q *queue) isIntact(ctx context.Context, it outbox.Item) bool {
+	_, release, err := q.env.reader.open(ctx, q.dir.files, &file{item: it}, hashFirst)
+	if release != nil {
+		release()
+	}
+	return err == nil
 }
 
 // drop deletes reserved files, and returns how many it has deleted. The others are sent again.
-func (b *jobBatch) drop(ctx context.Context, at *jobsAt, files []*retainedFile) (int, error) {
+func (b *jobBatch) drop(ctx context.Context, files []*retainedFile) (int, error) {
 	if len(files) == 0 {
 		return 0, nil
 	}
 	from := b.holder.from.files
-	items := b.reclaim(files)
+	b.sort(files)
+	items := b.holder.reclaim(files)
 	errs, err := from.Drop(context.WithoutCancel(ctx), items)
 	var changes []stateChange
 	for i, f := range files {
@@ -203,20 +289,49 @@ func (b *jobBatch) drop(ctx context.Context, at *jobsAt, files []*retainedFile) 
 			changes = append(changes, stateChange{f, spool.Processing{State: spool.ProcessingDiscarded}})
 		}
 	}
-	b.queue.env.events.outcomes(&query{holder: b.holder, target: at.target}, changes)
+	b.recordOutcomes(changes)
 	return len(changes), errors.Join(append(errs, err)...)
 }
 
-// setPending records that reserved files are back in their inbox, and makes a query due.
-func (b *jobBatch) setPending(files []*retainedFile) {
-	b.queue.mu.Lock()
-	defer b.queue.mu.Unlock()
-	for _, f := range files {
-		b.holder.setState(f, spool.Processing{State: spool.ProcessingPending})
+func (b *jobBatch) sort(files []*retainedFile) {
+	h := b.holder
+	slices.SortFunc(files, func(x, y *retainedFile) int { return h.from.files.Compare(h.idOf(x), h.idOf(y)) })
+}
+
+// recordOutcomes writes the outcomes that no query has found to the history.
+func (b *jobBatch) recordOutcomes(changes []stateChange) {
+	if len(changes) > 0 {
+		b.queue.env.events.outcomes(&query{holder: b.holder, target: b.holder.to.queryTarget()}, changes)
 	}
-	b.holder.query = nil // its response may be older than the retry
-	b.holder.backoff.Reset()
-	b.holder.queryAt = time.Now()
+}
+
+// change applies an operator's event to some reserved files, stores their records, and makes a query due.
+func (b *jobBatch) change(files []*retainedFile, event func(job.Job) job.Job) {
+	if len(files) == 0 {
+		return
+	}
+	var changes []jobChange
+	for i, f := range b.files {
+		if slices.Contains(files, f) {
+			changes = append(changes, jobChange{file: f, from: b.jobs[i], to: event(b.jobs[i])})
+		}
+	}
+	if b.holder.to.worker.isWorker() {
+		_ = b.recordJobs(changes) // logged
+	}
+	b.holder.apply(changes)
+}
+
+// apply changes the jobs of reserved files, and makes a query due. It takes mu.
+func (h *holder) apply(changes []jobChange) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range changes {
+		h.setJob(c.file, c.to)
+	}
+	h.query = nil // its response may be older than the change
+	h.backoff.Reset()
+	h.queryAt = time.Now()
 }
 
 // enter makes Close cancel and await an operator's request. The caller must call leave.

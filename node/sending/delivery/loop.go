@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -50,7 +51,7 @@ func (q *queue) work() time.Duration {
 		q.checkHolders()
 		q.expire()
 		q.load()
-		takeBack(q)
+		q.takeBack()
 		q.recalls.start()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
@@ -186,16 +187,18 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 	if err != nil {
 		q.loadAt = q.dir.retryAt()
 	}
+	items, jobs := q.resumeJobs(items)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.loaded += len(items)
 	var mayHaveMoved []*file
-	for _, it := range items {
+	for i, it := range items {
 		if it.FromVersion1() {
 			it.Fixed = fixed
 		}
 		it.Fixed = it.Fixed || q.env.outbox.Ordered()
 		f := newFile(it, now)
+		f.job = cmp.Or(f.job, jobs[i])
 		f.duplicate = f.duplicate || q.dir.files.RetainedEarlier(it)
 		if it.Released && it.Note == nil && !it.Fixed {
 			f.doubtSince = q.retention.doubtSinceLocked(now)

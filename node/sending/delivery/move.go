@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
+
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -14,15 +16,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// move takes retained files from one worker to another. The files stay in their queue. It runs in its own goroutine.
-// balance/DESIGN.md has the protocol and its crash table.
+// move takes retained files from a worker: it withdraws them, makes sure of another copy, and has them removed. They go to
+// another worker and stay in their queue, or else become unassigned. It runs in its own goroutine. balance/DESIGN.md has
+// the protocol and its crash table.
 type move struct {
 	movePlan
 	env       *environment
-	queue     *queue  // retains the files
-	holder    *holder // lists the files that the donor has
+	queue     *queue    // retains the files
+	batch     *jobBatch // the reservation at the donor
 	donorName message.Text
 	files     []*movingFile // oldest first
+	presumed  *retainedFile // see holder.presumedRunning
 }
 
 // movingFile is one file of a move. It is in doubt if the taker may have published it.
@@ -33,19 +37,29 @@ type movingFile struct {
 
 	mayBeWithdrawn bool
 	hasArrived     bool // the taker has issued a receipt
+	isSafe         bool // the donor may delete its copy
 }
 
 // start runs the move, and calls onProgress if a file has arrived or was found to be bound. Close waits for a move as for
 // a request.
 func (m *move) start(failoverAfter time.Duration, onProgress func()) {
-	m.taker.setIncoming(len(m.files))
+	if m.taker != nil {
+		m.taker.addIncoming(len(m.files))
+	}
 	m.env.requests.Add(1)
 	m.env.spawn(func() {
 		defer m.env.requests.Add(-1)
-		m.queue.dir.files.RecordMoved(itemsOf(filesOf(m.files)))
+		if m.taker != nil {
+			m.queue.dir.files.RecordMoved(itemsOf(filesOf(m.files)))
+		}
 		leaving := m.withdraw()
 		stopRenewing := m.keepWithdrawn()
-		m.deliver(leaving, failoverAfter)
+		leaving = m.returnJobs(leaving)
+		if m.taker != nil {
+			m.deliver(leaving, failoverAfter)
+		} else {
+			m.unassign(leaving)
+		}
 		stopRenewing()
 		m.finish()
 		if slices.ContainsFunc(m.files, func(f *movingFile) bool { return f.hasArrived || !m.overcomes(f.binding) }) {
@@ -97,6 +111,99 @@ func (m *move) keepWithdrawn() (stop func()) {
 	}
 }
 
+// returnJobs counts the runs and attempts of the files that leave the donor, and ends the jobs that must not run again. It
+// returns the others.
+func (m *move) returnJobs(leaving []*movingFile) (waiting []*movingFile) {
+	load := m.donor.load()
+	var reports []spool.Job
+	if load.IsCache() && m.from.State != balance.Lost {
+		reports = m.progressOf(leaving)
+	}
+	changes := make([]jobChange, len(leaving))
+	for i, f := range leaving {
+		c := jobChange{file: f.retained, from: f.job}
+		if reports != nil {
+			c.report = reports[i]
+			f.job = f.job.Progress(c.report, load)
+		}
+		f.job = f.job.Return(m.lastRunOf(f, c.report, load))
+		c.to = f.job
+		changes[i] = c
+	}
+	_ = m.batch.recordJobs(changes) // logged; the counts also stay in memory
+
+	var cancelled []*retainedFile
+	var failed []stateChange
+	for _, f := range leaving {
+		switch f.job.State {
+		case job.Cancelled:
+			f.isSafe = true
+			cancelled = append(cancelled, f.retained)
+		case job.Failed:
+			f.isSafe = m.queue.isIntact(m.env.ctx, f.item)
+			failed = append(failed, stateChange{f.retained, f.job.Processing()})
+		default:
+			waiting = append(waiting, f)
+		}
+	}
+	_, _ = m.batch.drop(m.env.ctx, cancelled) // a file that stays is sent again, and is still cancelled
+	m.batch.recordOutcomes(failed)
+	return waiting
+}
+
+// progressOf returns the reports of a cache, or nil if it does not respond. A job that is unread has nothing to report.
+func (m *move) progressOf(files []*movingFile) []spool.Job {
+	if !slices.ContainsFunc(files, func(f *movingFile) bool { return f.duplicate }) {
+		return nil
+	}
+	ids := make([]spool.ID, len(files))
+	for i, f := range files {
+		ids[i] = m.queue.idAt(m.donor.queue, f.item.ID)
+	}
+	return newJobsAt(m.donor.queue).act(m.env.ctx, spool.JobProgress, ids)
+}
+
+// lastRunOf says whether the donor has begun a run that has no outcome. Only limited workers come and go, so the runs at
+// other workers do not count. Only a cache announces the run of a suspect, so any other worker's oldest job is blamed.
+func (m *move) lastRunOf(f *movingFile, report spool.Job, donor spool.Load) job.Run {
+	isLost := m.from.State == balance.Lost
+	mayBeInterrupted := m.from.IsDraining && f.duplicate && report.State == ""
+	switch {
+	case report.Interrupted > 0:
+		return job.Begun
+	case !m.from.IsLimited(), !isLost && !mayBeInterrupted:
+		return job.NotBegun
+	case f.retained == m.presumed && !donor.IsCache():
+		return job.Begun
+	case m.from.IsDraining: // an announced stop is no crash
+		return min(job.Begun, f.job.RunAtLoss())
+	}
+	return f.job.RunAtLoss()
+}
+
+// unassign returns files to the unassigned queue. The sender's copy becomes the only one, so a file stays with a donor that
+// responds unless that copy is intact.
+func (m *move) unassign(leaving []*movingFile) {
+	var files []*retainedFile
+	var notes []*file
+	for _, f := range leaving {
+		f.isSafe = m.queue.isIntact(m.env.ctx, f.item)
+		if f.isSafe || (m.from.State == balance.Lost && m.env.ctx.Err() == nil) {
+			files = append(files, f.retained)
+			notes = append(notes, &file{duplicate: f.duplicate, wasUnread: !f.duplicate, job: f.job})
+		}
+	}
+	if len(files) == 0 {
+		return
+	}
+	if _, err := m.batch.requeue(files, notes, "", m.reason()); err != nil {
+		m.env.cfg.Logger.Warn("cannot take jobs back from a worker", "worker", m.donorName, "err", err)
+		for _, f := range leaving {
+			f.isSafe = false
+		}
+	}
+}
+
 // deliver sends files to the taker. It repeats interrupted requests for failoverAfter, because only the taker's response
 // can prevent a duplicate.
 func (m *move) deliver(files []*movingFile, failoverAfter time.Duration) {
@@ -143,13 +250,14 @@ func (m *move) recordResult(f *movingFile, err error, now time.Time) (needsRetry
 	f.attempts++
 	if err == nil {
 		f.hasArrived = true
+		f.isSafe = true
 		return false
 	}
 	e := link.ErrorOf(err)
 	if preventsMove(e) {
 		f.binding = boundByFailure
-		m.holder.recordImmovable(f.item, e)
-		if isFirst := m.holder.delayFailedMove(); isFirst {
+		m.batch.holder.recordImmovable(f.item, e)
+		if isFirst := m.batch.holder.delayFailedMove(); isFirst {
 			m.env.cfg.Logger.Warn("a file cannot move to another worker, and waits for the worker that has it", "name", f.item.Name,
 				"worker", m.donorName, "err", causeOfImmovable(e), "remedy", "let that worker finish the file")
 		}
@@ -167,19 +275,27 @@ func preventsMove(e *link.Error) bool {
 	return e.Code == link.CodeSource || (e.FileSpecific() && e.Code != link.CodeUnderWay)
 }
 
-// finish leaves each file with one worker.
+// finish leaves each file with at most one worker.
 func (m *move) finish() {
-	arrived := m.idsAt(m.donor, func(f *movingFile) bool { return f.hasArrived })
-	m.donor.addFollowUps(spool.WorkerRemove, arrived)
-	m.donor.addFollowUps(spool.WorkerRestore, m.idsAt(m.donor, func(f *movingFile) bool { return !f.hasArrived && f.mayBeWithdrawn }))
-	m.taker.addFollowUps(spool.WorkerRemove, m.idsAt(m.taker, func(f *movingFile) bool { return !f.hasArrived && f.inDoubt() }))
-	if len(arrived) > 0 && m.reach == balance.Stalled {
+	if m.taker != nil {
+		m.taker.addFollowUps(spool.WorkerRemove, m.idsAt(m.taker, func(f *movingFile) bool { return !f.hasArrived && f.inDoubt() }))
+	}
+	removed := m.idsAt(m.donor, func(f *movingFile) bool { return f.isSafe })
+	if len(removed) > 0 && m.reach == balance.Stalled {
 		m.donor.recordStall()
 	}
+	m.donor.addFollowUps(spool.WorkerRemove, removed)
+	m.donor.addFollowUps(spool.WorkerRestore, m.idsAt(m.donor, func(f *movingFile) bool { return !f.isSafe && f.mayBeWithdrawn }))
+
 	m.queue.endMove(m)
-	m.taker.setIncoming(0)
-	if m.from.State != balance.Lost {
-		m.donor.sendFollowUps()
+	m.queue.endReservation(m.batch)
+	if m.taker != nil {
+		m.taker.addIncoming(-len(m.files))
+	}
+	if m.from.State == balance.Lost {
+		m.donor.queue.followUps.store()
+	} else {
+		m.donor.queue.followUps.flush()
 	}
 }
 

@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -18,9 +19,12 @@ const (
 
 // movePlan says between which workers files move, and which files may.
 type movePlan struct {
-	donor, taker *worker
-	from, to     balance.Worker // the same when the move was planned
-	reach        balance.Reach
+	donor    *worker
+	taker    *worker        // nil for the unassigned queue
+	from, to balance.Worker // the same when the move was planned
+	reach    balance.Reach
+	why      string        // the reason in the history, if the states of the workers do not give it
+	only     *retainedFile // the job that moves for its retry, or nil
 }
 
 // binding says how firmly a retained file belongs to its holder.
@@ -40,7 +44,8 @@ type travels struct {
 	retries uint8 // the moves that may have ended its retries, up to maxMoves
 }
 
-// stalls lists the workers that a stalled file has left. Their consumers may still be running it. A value is never changed.
+// stalls lists the workers to which a file should not return. It has stalled there, so their consumers may still be running
+// it, or an attempt has failed there. A value is never changed.
 type stalls struct {
 	left   []*worker
 	waited time.Duration // the stall at the last of them
@@ -61,10 +66,15 @@ func (p movePlan) overcomes(b binding) bool {
 
 // mayTake reports whether the move may include a file.
 func (p movePlan) mayTake(f *retainedFile) bool {
-	if f.isMoving || f.Fixed() || !p.overcomes(f.binding) {
+	switch {
+	case f.isReserved, f.Fixed(), f.job().HasEnded():
 		return false
+	case p.only != nil:
+		return f == p.only && (f.stalls == nil || !slices.Contains(f.stalls.left, p.taker))
+	case p.taker == nil:
+		return true
 	}
-	return f.state().State != spool.ProcessingFailed && !p.wouldCircle(f)
+	return p.overcomes(f.binding) && !p.wouldCircle(f)
 }
 
 // wouldCircle reports whether a file has moved too often for this reason. A drain overrides that, but a stalled file
@@ -92,7 +102,7 @@ func (p movePlan) moved(f *retainedFile, wasBegun bool) *retainedFile {
 	if p.reach == balance.Retries && wasBegun {
 		moved.travels.retries = min(maxMoves, f.travels.retries+1)
 	}
-	if p.reach == balance.Stalled && wasBegun {
+	if hasStalled := p.reach == balance.Stalled && wasBegun; hasStalled || p.only != nil {
 		moved.stalls = &stalls{left: []*worker{p.donor}, waited: p.from.Stall}
 		if f.stalls != nil {
 			moved.stalls.left = append(moved.stalls.left, f.stalls.left...)
@@ -145,8 +155,5 @@ func (p movePlan) fault() string {
 
 // reason explains the move to an operator.
 func (p movePlan) reason() string {
-	if fault := p.fault(); fault != "" {
-		return fault
-	}
-	return "another worker could begin it sooner"
+	return cmp.Or(p.why, p.fault(), "another worker could begin it sooner")
 }

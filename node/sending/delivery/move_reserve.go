@@ -5,7 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
+
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -93,64 +94,95 @@ func inOrderOf[E any](plan movePlan, list []E) iter.Seq2[int, E] {
 	return slices.Backward(list)
 }
 
-// reserveMove reserves files of this queue that a donor holds. They stay with their holder until the move ends,
-// but count as loaded, so that an operator's change waits for them.
+// reserveMove reserves files of this queue that a donor holds. They stay with their holder until the move ends.
 func (q *queue) reserveMove(plan movePlan, n int) *move {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	i := slices.IndexFunc(q.retention.holders, func(h *holder) bool { return h.to == plan.donor.queue })
-	if i < 0 || q.order.changing || !q.pause.OK() || q.retention.holders[i].distrust != "" {
+	if i < 0 || !q.pause.OK() {
 		return nil
 	}
 	h := q.retention.holders[i]
 	h.retryFailedMoves(time.Now())
 	h.recheckBegun(plan, time.Now())
-	var files []*movingFile
-	var bytes int64
-	for _, f := range inOrderOf(plan, h.files) {
-		if len(files) == n || bytes >= maxMoveBytes {
-			break
-		}
-		if plan.mayTake(f) {
-			f.isMoving = true
-			bytes += f.Size()
-			files = append(files, &movingFile{retained: f, binding: f.binding, file: file{item: q.dir.files.ItemOf(&f.RetainedFile)}})
-		}
-	}
-	if len(files) == 0 {
+
+	b := &jobBatch{queue: q, holder: h, files: plan.choose(h.files, n)}
+	if len(b.files) == 0 || q.reserveLocked(b, false) != nil {
 		return nil
 	}
-	if !plan.takesOldest() {
-		slices.Reverse(files)
+	m := &move{movePlan: plan, env: q.env, queue: q, batch: b, donorName: h.name()}
+	for i, f := range b.files {
+		m.files = append(m.files, &movingFile{retained: f, binding: f.binding, file: file{item: b.itemOf(f), job: b.jobs[i]}})
 	}
-	h.moving += len(files)
-	q.loaded += len(files)
-	return &move{movePlan: plan, env: q.env, queue: q, holder: h, donorName: h.name(), files: files}
+	if len(m.files) == 0 {
+		return nil
+	}
+	if plan.from.IsLimited() {
+		m.presumed = h.presumedRunning()
+	}
+	return m
 }
 
-// endMove gives the files that have a receipt to their new holder, and ends the reservation of the others.
+// choose returns up to n of a holder's files for the move, oldest first.
+func (p movePlan) choose(all []*retainedFile, n int) (files []*retainedFile) {
+	var bytes int64
+	for _, f := range inOrderOf(p, all) {
+		isFull := len(files) == n || (p.taker != nil && bytes >= maxMoveBytes)
+		if isFull {
+			break
+		}
+		if p.mayTake(f) {
+			bytes += f.Size()
+			files = append(files, f)
+		}
+	}
+	if !p.takesOldest() {
+		slices.Reverse(files)
+	}
+	return files
+}
+
+// presumedRunning returns the oldest unfinished job, or nil if a job is known to run.
+func (h *holder) presumedRunning() (oldest *retainedFile) {
+	for _, f := range slices.Backward(h.files) {
+		if f.job().State == job.Running {
+			return nil
+		}
+		if !f.job().HasEnded() {
+			oldest = f
+		}
+	}
+	return oldest
+}
+
+// endMove gives the files that have a receipt to their new holder, and records what the move has found out about the others.
 func (q *queue) endMove(m *move) {
-	target := m.taker.queue.queryTarget()
+	var target queryTarget
+	if m.taker != nil {
+		target = m.taker.queue.queryTarget()
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	donor := m.batch.holder
 	var moved []*retainedFile
 	for _, f := range m.files {
-		if !f.hasArrived {
-			f.retained.isMoving = false
+		switch {
+		case f.hasArrived:
+			donor.remove(f.retained)
+			next := m.moved(f.retained, f.duplicate)
+			next.assign(f.job)
+			moved = append(moved, next)
+		case f.job.State == job.Failed:
+			donor.setJob(f.retained, f.job)
+		default:
 			f.retained.binding = f.binding
-			continue
 		}
-		m.holder.remove(f.retained) // it stays marked as moving, so that the response to an earlier query skips it
-		moved = append(moved, m.moved(f.retained, f.duplicate))
 	}
 	if len(moved) > 0 {
 		h := q.holderLocked(m.taker.queue)
 		h.setTarget(target, time.Now())
 		h.add(moved, time.Now())
 	}
-	m.holder.moving -= len(m.files)
-	q.loaded -= len(m.files)
-	await.Signal(q.wake)
 }
 
 // isChanging reports whether an operator is moving or dropping the queue's files.

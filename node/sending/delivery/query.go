@@ -35,9 +35,10 @@ const (
 
 // query asks a holder for the states of some files. It runs in its own goroutine.
 type query struct {
-	holder *holder
-	target queryTarget
-	files  []*retainedFile // oldest first
+	holder   *holder
+	target   queryTarget
+	files    []*retainedFile             // oldest first
+	examined map[*retainedFile]jobChange // see queue.examine
 }
 
 // stateChange is a new state of a retained file.
@@ -60,6 +61,9 @@ func (q *queue) startQueryLocked(h *holder, now time.Time) {
 func (q *queue) runQuery(qu *query) {
 	h := qu.holder
 	states, err := qu.target.link.Ask(q.env.ctx, string(q.cluster), qu.keys())
+	if err == nil {
+		qu.examined = q.examine(qu, states)
+	}
 
 	q.mu.Lock()
 	now := time.Now()
@@ -70,8 +74,7 @@ func (q *queue) runQuery(qu *query) {
 
 	q.env.events.outcomes(qu, changes)
 	q.removeFinished(finished)
-	rememberFailures(q, qu, changes)
-	q.uploader.losses.follow(q, qu, changes)
+	q.followJobs(qu)
 	if len(finished) > 0 && h.isStandIn {
 		q.standIns.settleIfEmpty(h.to)
 	}
@@ -105,7 +108,7 @@ func (qu *query) keys() []string {
 // mayQuery reports whether the holder allows a query at queryAt: its receipts are valid, and its last query has ended.
 // The collector's health does not matter, because a queue that is full has no file for a trial request.
 func (h *holder) mayQuery() bool {
-	hasValidReceipts := len(h.files) > 0 && h.distrust == ""
+	hasValidReceipts := len(h.files) > h.settled && h.distrust == ""
 	return hasValidReceipts && !h.querying && h.target.acceptsQueries()
 }
 
@@ -168,13 +171,16 @@ func (h *holder) backOff() time.Duration {
 // thousands of dead letters do not hide the few files that the consumer is working on.
 func (h *holder) sample() (files []*retainedFile) {
 	pending := sampler{files: len(h.files) - h.behind - h.failed, size: distantSample}
-	failed := sampler{files: h.failed, size: distantFailedSample}
+	failed := sampler{files: h.failed - h.settled, size: distantFailedSample}
 	if h.target.link.Path().Near {
 		pending.size = nearSample - min(failed.files, nearSample/2)
 		failed.size = nearSample - min(pending.files, pending.size)
 	}
 	h.round++
 	for _, f := range h.files {
+		if f.job().IsSettled {
+			continue
+		}
 		group := &pending
 		if state := f.state().State; state == spool.ProcessingFailed {
 			group = &failed
@@ -208,7 +214,7 @@ func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
 // that a steady flow of files does not cause a steady flow of queries.
 func (h *holder) neighbors() (files []*retainedFile) {
 	add := func(f *retainedFile) {
-		if f.round != h.round && !f.state().State.Final() {
+		if f.round != h.round && !f.state().State.Final() && !f.job().IsSettled {
 			files = append(files, f)
 			f.round = h.round
 		}
@@ -242,7 +248,7 @@ func (h *holder) applyResponse(
 	if err != nil {
 		h.recordFailure(link.ErrorOf(err), now)
 	} else {
-		changes = h.recordStates(qu.files, states)
+		changes = h.recordStates(qu, states)
 	}
 	if len(changes) > 0 {
 		h.backoff.Reset()
@@ -250,6 +256,10 @@ func (h *holder) applyResponse(
 	} else if qu.target.returns == h.target.returns { // otherwise setTarget has made the next query due
 		h.queryAt = now.Add(h.nextPause())
 	}
+	if h.isHurried && err == nil && len(changes) == 0 {
+		h.queryAt = now.Add(minOutcomePause)
+	}
+	h.isHurried = false
 	return changes, h.takeFinished()
 }
 
@@ -267,21 +277,25 @@ func (h *holder) recordFailure(e *link.Error, now time.Time) {
 }
 
 // recordStates records the states in a response, and returns the changes.
-func (h *holder) recordStates(files []*retainedFile, states []spool.Processing) (changes []stateChange) {
+func (h *holder) recordStates(qu *query, states []spool.Processing) (changes []stateChange) {
 	h.failure = nil
 	h.failures = 0
 	h.quickRetries = 0
-	for i, f := range files {
-		if f.isMoving {
+	for i, f := range qu.files {
+		if f.isReserved || f.job().IsSettled {
 			continue
 		}
 		was := f.state()
-		is := states[i]
-		if is.State == spool.ProcessingUnknown {
+		if states[i].State == spool.ProcessingUnknown && !f.job().IsCancelled {
 			h.distrust = causeUnknown
 			continue
 		}
-		h.setState(f, is)
+		if c, isExamined := qu.examined[f]; isExamined && c.from == f.job() {
+			h.setJob(f, c.to)
+		} else {
+			h.setState(f, states[i])
+		}
+		is := f.state()
 		confirmsReceipt := was.State == "" && is.State == spool.ProcessingPending // the first response says nothing new
 		if is == was || confirmsReceipt {
 			continue

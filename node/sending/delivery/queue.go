@@ -23,15 +23,16 @@ import (
 // retention keeps delivered files until they are processed, and the worker follows the collector's load.
 // The methods in this file are the queue's inputs. Those in loop.go start its work, and those in results.go end it.
 type queue struct {
-	env      *environment
-	uploader *Uploader // finds the other queues; its methods take Uploader.mu, so mu must not be held
-	cluster  fsm.ClusterName
-	id       fsm.CollectorID
-	name     string        // of the directory
-	wake     chan struct{} // capacity 1: the loop has something to do
-	retired  chan struct{} // closed when the uploader has forgotten the queue
-	trials   trials
-	worker   *worker
+	env       *environment
+	uploader  *Uploader // finds the other queues; its methods take Uploader.mu, so mu must not be held
+	cluster   fsm.ClusterName
+	id        fsm.CollectorID
+	name      string        // of the directory
+	wake      chan struct{} // capacity 1: the loop has something to do
+	retired   chan struct{} // closed when the uploader has forgotten the queue
+	trials    trials
+	worker    *worker
+	followUps *followUps
 
 	// mu also guards the state of these parts. The caller holds it only for their methods that end in Locked.
 	failover *failover
@@ -78,6 +79,7 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 	q.retired = make(chan struct{})
 	q.trials.q = q
 	q.worker = &worker{env: env, queue: q}
+	q.followUps = &followUps{env: env, queue: q, wake: make(chan struct{}, 1)}
 	q.failover = newFailover(q)
 	q.standIns = newStandIns(q)
 	q.retention.mu = &q.mu
@@ -107,8 +109,11 @@ func (q *queue) attached() bool {
 func (q *queue) updateCollector(update func(*collector)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	wasListed := q.collector.listed
 	update(&q.collector)
-	q.worker.setListed(q.collector.listed)
+	if q.collector.listed && !wasListed {
+		q.followUps.resume()
+	}
 	q.wakeLocked()
 }
 

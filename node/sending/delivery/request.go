@@ -64,9 +64,9 @@ func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueD
 		hasEarlierWatermarks: c.hasEarlierWatermarks,
 		failure:              c.failure,
 		receipts:             c.receipts,
-		hasFollowUps:         q.worker.hasFollowUps(),
+		hasFollowUps:         q.followUps.isPending(),
 	}
-	q.worker.keepOffered(r)
+	q.followUps.keepOffered(r)
 	return r
 }
 
@@ -85,6 +85,9 @@ func (r *request) begin() {
 // perform sends the files and sets one result for each. The caller must hold no lock.
 func (r *request) perform() {
 	r.turn.await(r.sendContext())
+	if r.hasFollowUps { // a returning worker may have an old job with the name of a new one
+		r.to.followUps.flush()
+	}
 	r.syncAhead()
 	r.send()
 	r.env.patcher.endTurn(r.turn)
@@ -105,6 +108,7 @@ func (r *request) end(now time.Time) {
 // send opens the files and sends the readable ones. It closes them before it returns, so that
 // their resources are free when the next request starts.
 func (r *request) send() {
+	r.isolateSuspects()
 	began := time.Now()
 	r.results = make([]spool.Result, len(r.Files))
 	opened := r.openAll()

@@ -38,16 +38,16 @@ const (
 // retainLocked takes the files whose receipts ask for it out of t.delivered, and retains them. It runs in
 // the critical section that ends the request, so that an ordered queue retains its files in order.
 func (q *queue) retainLocked(r *request, t *triage) {
-	var items []outbox.Item
+	var retained []*file
 	for i, f := range r.Files {
 		if r.retains(i) {
-			items = append(items, f.item)
+			retained = append(retained, f)
 			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() {
 				q.recalls.beginLocked()
 			}
 		}
 	}
-	if len(items) == 0 {
+	if len(retained) == 0 {
 		return
 	}
 	t.delivered = nil
@@ -56,8 +56,8 @@ func (q *queue) retainLocked(r *request, t *triage) {
 			t.delivered = append(t.delivered, f)
 		}
 	}
-	q.loaded -= len(items)
-	q.holderLocked(r.to).retain(r, items, t.now)
+	q.loaded -= len(retained)
+	q.holderLocked(r.to).retain(r, retained, t.now)
 	await.Signal(q.wake)
 }
 

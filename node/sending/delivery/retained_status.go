@@ -30,6 +30,7 @@ func (rt *retention) statusLocked() Retained {
 		s.Files += len(h.files)
 		s.Bytes += h.bytes
 		s.Failed += h.failed
+		s.Unattended += h.unattended()
 		s.Behind += h.behind
 		files := h.from.files
 		if since := files.ItemOf(&h.files[0].RetainedFile).Since; s.Oldest.IsZero() || since.Before(s.Oldest) {
@@ -54,6 +55,14 @@ func (rt *retention) statusLocked() Retained {
 		}
 	}
 	return s
+}
+
+// unattended returns the number of failed files for which no collector raises an alarm.
+func (h *holder) unattended() int {
+	if h.isDeparted() {
+		return h.failed
+	}
+	return h.settled
 }
 
 // fileStatusLocked returns the status of a file. ok is false if the file is not retained.

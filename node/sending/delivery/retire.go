@@ -76,12 +76,12 @@ func (u *Uploader) retireQueues() (detached []*outbox.Queue, needsAnotherRound b
 	defer u.mu.Unlock()
 	holding := map[*queue]bool{}
 	for _, q := range u.queues {
-		addHolders(q, holding)
+		q.addHolders(holding)
 	}
 	departed := u.departedLocked()
 	retired := map[*queue]bool{}
 	for _, q := range departed {
-		if holding[q] || !u.retirement.take(q) {
+		if holding[q] || !q.retire(&u.retirement) {
 			continue
 		}
 		retired[q] = true
@@ -94,14 +94,14 @@ func (u *Uploader) retireQueues() (detached []*outbox.Queue, needsAnotherRound b
 		u.router.known[cluster] = slices.DeleteFunc(slices.Clone(known), func(q *queue) bool { return retired[q] })
 	}
 	for _, q := range u.queues {
-		forgetStandIns(q, retired)
+		q.forgetStandIns(retired)
 	}
 	u.retirement.isRunning = len(departed) > 0
 	return detached, u.retirement.isRunning
 }
 
-// take ends a queue and takes over its counters, unless the queue is still in use.
-func (r *retirement) take(q *queue) bool {
+// retire ends the queue and adds its counters to r, unless the queue is still in use.
+func (q *queue) retire(r *retirement) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	isBusy := q.loaded+q.promised+q.schedule.FilesInFlight() > 0
@@ -119,7 +119,7 @@ func (r *retirement) take(q *queue) bool {
 }
 
 // addHolders adds the collectors that have files of a queue to a set.
-func addHolders(q *queue, holding map[*queue]bool) {
+func (q *queue) addHolders(holding map[*queue]bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, h := range q.retention.holders {
@@ -130,7 +130,7 @@ func addHolders(q *queue, holding map[*queue]bool) {
 }
 
 // forgetStandIns replaces the lists, because their readers do not keep the mutex.
-func forgetStandIns(q *queue, retired map[*queue]bool) {
+func (q *queue) forgetStandIns(retired map[*queue]bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.retention.holders = slices.DeleteFunc(slices.Clone(q.retention.holders), func(h *holder) bool { return retired[h.to] })

@@ -61,7 +61,9 @@ type Retained struct {
 	// Behind is how many of the files are processed or discarded. An ordered queue keeps them until the
 	// earlier files are too.
 	Behind int
-	Failed int // how many of the files are dead letters at the collector
+	Failed int // how many of the files have failed at their consumers
+	// Unattended is how many of Failed only the sender reports: the jobs of `work`, and of workers that have left.
+	Unattended int
 	// FailedName, FailedReason and FailedAt describe one of the failed files.
 	FailedName, FailedReason string
 	FailedAt                 fsm.CollectorID

@@ -21,16 +21,14 @@ import (
 // Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, each queue and balancer runs
 // a loop, and each request and move has its own goroutine.
 //
-// Lock order: the workMu of any queue, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, patcher.mu or
-// OpenFiles.mu. Only the methods of a type and of its parts take its locks, and no goroutine holds the mu of two queues.
+// Lock order: the workMu of any queue, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, followUps.mu,
+// patcher.mu or OpenFiles.mu. Only the methods of a type and of its parts take its locks, and no goroutine holds the mu of two queues.
 // With any mu held, call only the outbox methods that never wait for the disk (such as Len, Depth and Retain), because
 // the outbox calls admit under its own lock.
 type Uploader struct {
 	environment
 	openLink link.Opener
 	cancel   context.CancelFunc // ends ctx
-
-	losses losses
 
 	routesChanged atomic.Bool           // claims in format version 1 must be routed again
 	claimErr      atomic.Pointer[error] // why the last claim failed; nil if it succeeded

@@ -57,7 +57,7 @@ func (q *queue) sendWatermarks(ctx context.Context, watermarks []spool.Watermark
 	target := q.collector.link
 	healthy := q.collector.healthy()
 	q.mu.Unlock()
-	if !healthy || q.worker.hasFollowUps() {
+	if !healthy || q.followUps.isPending() {
 		return
 	}
 	if err := target.Settle(ctx, q.env.outbox.SpoolID(), watermarks); err != nil {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
+
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -171,17 +173,19 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 		w.classify(at, b.files, at.act(ctx, spool.JobExplain, b.idsOf(b.files)))
 		return nil
 	}
-	release, err := b.reserve(true)
-	if err != nil {
+	if err := b.queue.reserve(b, true); err != nil {
 		return err
 	}
-	defer release()
-	ids := b.idsOf(b.files)
-	jobs := at.act(ctx, spool.JobCancel, ids)
-	if jobs == nil && !at.isOlder() {
-		at.collector.worker.discards.add(at.collector, ids)
+	defer b.queue.endReservation(b)
+	jobs := at.actOrDefer(ctx, spool.JobCancel, b.idsOf(b.files))
+	var running []*retainedFile
+	for i, report := range jobs {
+		if report.State == spool.ProcessingRunning {
+			running = append(running, b.files[i])
+		}
 	}
-	_, err = b.drop(ctx, at, w.classify(at, b.files, jobs))
+	b.change(running, job.Job.Cancel)
+	_, err := b.drop(ctx, w.classify(at, b.files, jobs))
 	return err
 }
 
@@ -277,12 +281,8 @@ func (w *withdrawer) discardInDoubt(
 		}
 		at := cmp.Or(asked[collector], newJobsAt(collector))
 		asked[collector] = at
-		jobs := at.act(ctx, spool.JobCancel, ids)
-		if jobs == nil && !at.isOlder() {
-			collector.worker.discards.add(collector, ids)
-		}
-		for i, job := range jobs {
-			switch job.State {
+		for i, report := range at.actOrDefer(ctx, spool.JobCancel, ids) {
+			switch report.State {
 			case spool.ProcessingRunning:
 				running++
 			case spool.ProcessingFailed:
@@ -312,10 +312,10 @@ func (w *withdrawer) noteFailure(at *jobsAt) {
 	case at.isOlder():
 		w.noteLocked(message.Format("%s lacks the option processed or runs version 0.10.0 or earlier, so it keeps the files that it has", at.name()))
 	case !at.target.listed:
-		w.noteLocked(message.Format("%s has left the table, so it keeps the files that it has", at.name()))
+		w.noteLocked(message.Format("%s has left the table; it drops its files if it returns", at.name()))
 	default:
-		w.noteLocked(message.Format("%s does not respond; it drops its files when it returns, unless this node restarts first, "+
-			"but its consumer may begin some of them before that", at.name()))
+		w.noteLocked(message.Format("%s does not respond; it drops its files when it returns, "+
+			"but a consumer other than `work` may begin some of them before that", at.name()))
 	}
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -29,25 +28,19 @@ const (
 	kindOther
 )
 
-// worker follows the collector of one queue in its role as a worker: its load, its polls, and the follow-ups of moves
-// (worker_followup.go). Every queue has one, because only a response shows whether its collector is a worker.
+// worker follows the collector of one queue in its role as a worker: its load and its polls.
+// Every queue has one, because only a response shows whether its collector is a worker.
 type worker struct {
 	env   *environment
 	queue *queue // sends files to the worker; its methods take queue.mu, so mu must not be held
 
-	discards discards // also for a collector that is no worker
-
-	followUpMu longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
-
-	mu        sync.Mutex // guards the fields below; never held across I/O
-	kind      collectorKind
-	isListed  bool // the table has the collector
-	gauge     balance.Gauge
-	turn      balance.Turn
-	contact   contact
-	incoming  int // files of the move to this worker that is in flight
-	followUps followUps
-	refill    refill
+	mu       sync.Mutex // guards the fields below; never held across I/O
+	kind     collectorKind
+	gauge    balance.Gauge
+	turn     balance.Turn
+	contact  contact
+	incoming int // files of the moves to this worker that are in flight
+	refill   refill
 }
 
 // contact records when a worker was asked, and whether it has responded.
@@ -105,14 +98,40 @@ func patience(failoverAfter time.Duration) time.Duration {
 	return failoverAfter
 }
 
-// setListed records whether the table has the collector.
-func (w *worker) setListed(isListed bool) {
+// assumeWorker takes a collector for a worker until it responds.
+func (w *worker) assumeWorker() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.isListed = isListed
-	if !isListed {
-		w.followUps = nil
+	if w.kind == kindUnknown {
+		w.kind = kindWorker
 	}
+}
+
+// load returns the last load, without the counts that have expired.
+func (w *worker) load() spool.Load {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.gauge.Load()
+}
+
+// addFollowUps schedules an action that ends a move, unless the collector is no worker.
+func (w *worker) addFollowUps(action spool.WorkerAction, ids []spool.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(ids) > 0 && w.kind != kindOther {
+		w.queue.followUps.add(action, ids)
+	}
+}
+
+// followUpFailover schedules the removal of the files in doubt that another worker has just accepted as a stand-in.
+func (w *worker) followUpFailover(r *request) {
+	var ids []spool.ID
+	for i, f := range r.Files {
+		if r.retains(i) && r.results[i].Receipt.Load != nil {
+			ids = append(ids, f.item.ID)
+		}
+	}
+	w.addFollowUps(spool.WorkerRemove, ids)
 }
 
 // isWorker reports whether the collector's last response had a load.
@@ -139,7 +158,7 @@ func (w *worker) observeReceipts(r *request, now time.Time) {
 		}
 		load := r.results[i].Receipt.Load
 		if load == nil {
-			w.setOtherLocked()
+			w.kind = kindOther
 			return
 		}
 		isOvertaken := w.refill.isWatching && load.Finished < w.gauge.Load().Finished // by the response to a held poll
@@ -157,17 +176,14 @@ func (w *worker) observeLocked(load spool.Load, isNear bool, now time.Time) {
 	c := &w.contact
 	c.last = now
 	c.respondingSince = cmp.Or(c.respondingSince, now)
+	if c.isSilent() {
+		w.queue.followUps.resume()
+	}
 	c.silentSince = time.Time{}
 	w.observeRoomLocked(load)
 	if isNews := w.gauge.Observe(load, now); isNews && isNear {
 		c.interval = retry.WorkerPolling(isNear).First
 	}
-}
-
-// setOtherLocked records that the collector is no worker. Such an inbox has restored its withdrawn files by itself.
-func (w *worker) setOtherLocked() {
-	w.kind = kindOther
-	w.followUps = nil
 }
 
 // act sends an action, and records what the response says about the worker.
@@ -186,7 +202,7 @@ func (w *worker) act(action spool.WorkerAction, keys []string) ([]spool.Processi
 	c.silentSince = cmp.Or(c.silentSince, began)
 	switch e := link.ErrorOf(err); {
 	case e.Code == link.CodeNotAcknowledged:
-		w.setOtherLocked()
+		w.kind = kindOther
 	case !queryNeedsOperator(e): // a rejection is no sign that the worker is lost
 		c.lastSilence = later(c.lastSilence, began)
 		c.lastFailure = time.Now()
@@ -204,8 +220,7 @@ func (w *worker) startPoll(isBusy bool, done func()) time.Time {
 	if c.isPolling || facts.isPaused {
 		return time.Time{}
 	}
-	isUrgent := isBusy || len(w.followUps) > 0
-	interval, following := retry.WorkerPolling(facts.isNear).Next(c.interval, isUrgent && w.kind != kindOther)
+	interval, following := retry.WorkerPolling(facts.isNear).Next(c.interval, isBusy && w.kind != kindOther)
 	pause := interval
 	if hasNeverResponded := w.kind == kindUnknown && c.isSilent(); hasNeverResponded {
 		// The table lists a new inbox just before it listens, and only a connection shows that it is on the LAN.
@@ -214,8 +229,7 @@ func (w *worker) startPoll(isBusy bool, done func()) time.Time {
 	if silence := max(0, c.last.Sub(c.silentSince)); w.kind == kindWorker && c.isSilent() && silence < facts.failoverAfter {
 		pause = min(pause, facts.failoverAfter-silence) // this poll decides whether the worker is lost
 	}
-	canFollowUp := len(w.followUps) > 0 && !c.isSilent()
-	if at := c.last.Add(pause); time.Now().Before(at) && !canFollowUp {
+	if at := c.last.Add(pause); time.Now().Before(at) {
 		return at
 	}
 	c.isPolling = true
@@ -228,10 +242,11 @@ func (w *worker) startPoll(isBusy bool, done func()) time.Time {
 	return time.Time{}
 }
 
-// poll refreshes the load. The response to a follow-up has the load too.
+// poll refreshes the load.
 func (w *worker) poll() {
-	if hadAny := w.sendFollowUps(); !hadAny {
-		_, _ = w.act(spool.WorkerInspect, nil) // the queue's condition reports a collector that fails
+	_, err := w.act(spool.WorkerInspect, nil) // the queue's condition reports a collector that fails
+	if err == nil && w.load().Asking > 0 {
+		w.hurryQueries()
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -246,7 +261,7 @@ func (w *worker) expireLoad() {
 	w.gauge.Expire()
 	w.turn = balance.Turn{}
 	w.refill.wasFull = false
-	if len(w.followUps) == 0 {
+	if !w.queue.followUps.isPending() {
 		w.contact.silentSince = time.Time{}
 	}
 }
@@ -272,12 +287,12 @@ func (w *worker) recordStall() {
 	w.gauge.RecordStall()
 }
 
-// setIncoming records the size of the move to this worker, or its end.
-func (w *worker) setIncoming(files int) {
+// addIncoming records the start of a move to this worker, or its end with a negative number.
+func (w *worker) addIncoming(files int) {
 	facts := w.queue.workerFacts()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.incoming = files
+	w.incoming += files
 	w.contact.interval = retry.WorkerPolling(facts.isNear).First
 }
 
@@ -306,7 +321,7 @@ func (w *worker) view(now time.Time) workerView {
 		kind:            w.kind,
 		isCurrent:       w.gauge.IsCurrent(),
 		isHealthy:       facts.isHealthy,
-		hasFollowUps:    len(w.followUps) > 0,
+		hasFollowUps:    w.queue.followUps.isPending(),
 		isRejecting:     now.Before(w.refill.rejectedUntil),
 		wasFull:         w.refill.wasFull,
 		lastReceipt:     c.lastReceipt,

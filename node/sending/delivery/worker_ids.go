@@ -21,8 +21,13 @@ func (u *Uploader) keepFileIDs(from *outbox.Queue, items []outbox.Item) {
 			delivered = append(delivered, it)
 		}
 	}
-	if err := from.RecordFirstIDs(delivered); err != nil {
-		u.cfg.Logger.Warn("cannot record the ids of moved files, so they get new file ids", "queue", from.Name(), "err", err)
+	h.queue.dir.keepFileIDs(delivered)
+}
+
+// keepFileIDs lets files keep their file ids through a move to another queue.
+func (d *queueDir) keepFileIDs(items []outbox.Item) {
+	if err := d.files.RecordFirstIDs(items); err != nil {
+		d.events.log.Warn("cannot record the ids of moved files, so they get new file ids", "queue", d.name, "err", err)
 	}
 }
 

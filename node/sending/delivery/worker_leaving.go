@@ -1,23 +1,16 @@
 package delivery
 
 import (
-	"context"
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// This file returns the files of a worker that is draining or has left the table to the unassigned queue.
-// They keep their file ids.
-
-// The reasons of these moves in the history.
-const (
-	reasonWorkerLeft     = "the worker has left the table"
-	reasonWorkerDraining = "the worker is draining"
-)
+// This file returns the files of a worker that is draining, full or gone to the unassigned queue. They keep their file ids.
 
 // hasLeft reports whether the collector is a worker that has left the table, and whose files may move.
 func (t queryTarget) hasLeft() bool { return t.isWorker && t.failsOver && !t.listed }
@@ -28,168 +21,116 @@ func (h *holder) isDeparted() bool {
 	return h.target.hasLeft() && !slices.ContainsFunc(h.files, (*retainedFile).Fixed)
 }
 
-func isUnfinished(f *retainedFile) bool { return f.state().State != spool.ProcessingFailed }
-
-// takeBack moves the files of a queue that wait for departed or full workers to the unassigned queue.
-// The caller must hold workMu.
-func takeBack(q *queue) {
+// takeBack makes the files unassigned that wait for departed or full workers. The caller must hold workMu.
+func (q *queue) takeBack() {
 	q.mu.Lock()
 	mayMove := q.pause.OK() && !q.failover.isDelayedLocked(time.Now()) && !q.env.closing.Load()
-	hasDeparted := slices.ContainsFunc(q.retention.holders, func(h *holder) bool { return h.isDeparted() && len(h.files) > h.failed })
+	var departed []*worker
+	for _, h := range q.retention.holders {
+		if h.isDeparted() && len(h.files) > h.failed {
+			departed = append(departed, h.to.worker)
+		}
+	}
 	q.mu.Unlock()
 	if !mayMove {
 		return
 	}
-	if hasDeparted {
-		takeBackRetained(q)
+	for _, w := range departed {
+		plan := movePlan{donor: w, from: w.view(time.Now()).Worker, reach: balance.All, why: "the worker has left the table"}
+		plan.from.State = balance.Lost
+		q.startUnassigning(plan)
 	}
-	if q.queryTarget().hasLeft() {
-		takeBackUnsent(q)
-	}
-	unassign(q)
+	q.unassignUnsent()
 }
 
-func takeBackRetained(q *queue) {
-	q.uploader.losses.record(q, func(h *holder) bool { return h.isDeparted() && !h.target.isDraining })
-	mayMove := func(h *holder, f *retainedFile) bool {
-		return h.target.hasLeft() && h.distrust == "" && isUnfinished(f)
-	}
-	for _, b := range selectBatches(q, mayMove) {
-		release, err := b.reserve(false)
-		if err != nil {
-			return
-		}
-		b.returnToUnassigned(b.files, func(*retainedFile) bool { return true }, reasonWorkerLeft)
-		release()
+// startUnassigning starts a move of the donor's files in this queue to the unassigned queue.
+func (q *queue) startUnassigning(plan movePlan) {
+	if m := q.reserveMove(plan, link.MaxAsk); m != nil {
+		m.start(0, func() {})
 	}
 }
 
-func takeBackUnsent(q *queue) {
+// unassignUnsent makes the files without a receipt unassigned if the queue's worker has left. If it is full, the files stay
+// that depend on it.
+func (q *queue) unassignUnsent() {
+	hasLeft := q.queryTarget().hasLeft()
+	if !hasLeft && !time.Now().Before(q.worker.rejectedUntil()) {
+		return
+	}
 	q.mu.Lock()
-	files := q.schedule.Remove(func(f *file, _ bool) bool { return f.mobility() != immobile })
+	hasPool := q.collector.mode == fsm.ModeOne
+	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+		if hasLeft {
+			return f.mobility() != immobile
+		}
+		isFree := f.mobility() == byMove && !f.resume
+		return hasPool && isFree && !isDelayed
+	})
 	q.mu.Unlock()
 	if len(files) == 0 {
 		return
 	}
-	recordFirstIDs(q, itemsOf(slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !f.inDoubt() })))
+	inDoubt := itemsOf(slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !f.inDoubt() }))
+	q.dir.keepFileIDs(inDoubt)
+	for _, it := range inDoubt {
+		if q.isIntact(q.env.ctx, it) {
+			q.followUps.add(spool.WorkerRemove, []spool.ID{it.ID})
+		}
+	}
+	q.uploader.wakeBalancer(q.cluster) // the router follows limits only in a cluster with a balancer
 	q.failover.move(files, "", false)
-}
-
-func recordFirstIDs(q *queue, items []outbox.Item) {
-	if err := q.dir.files.RecordFirstIDs(items); err != nil {
-		q.env.cfg.Logger.Warn("cannot record the ids of moved files, so they get new file ids", "queue", q.name, "err", err)
-	}
-}
-
-// returnToUnassigned moves reserved files to the unassigned queue, and reports whether all have moved.
-// The others wait in their queue.
-func (b *jobBatch) returnToUnassigned(files []*retainedFile, isDuplicate func(*retainedFile) bool, reason string) bool {
-	if len(files) == 0 {
-		return true
-	}
-	q := b.queue
-	items := b.reclaim(files)
-	recordFirstIDs(q, items)
-	for i, f := range files {
-		items[i].Note = &file{duplicate: isDuplicate(f), wasUnread: !isDuplicate(f)}
-	}
-	unassigned, err := q.env.outbox.Queue(outbox.QueueName(string(q.cluster), ""))
-	if err != nil {
-		q.dir.setFault(opMove, err)
-		q.dir.files.Return(items...)
-		return len(items) == 0
-	}
-	moved, left, err := q.env.events.move(context.WithoutCancel(q.env.ctx), q.dir.files, unassigned, items, reason)
-	unassigned.Return(moved...)
-	q.uploader.attach(unassigned)
-	q.dir.setFault(opMove, err)
-	q.dir.files.Return(left...)
-	return len(moved) == len(items)
-}
-
-// startGiveBack takes the waiting files from a draining worker, unless that has just happened.
-func (w *worker) startGiveBack(queues []*queue, action spool.WorkerAction) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.refill.isGivingBack || time.Now().Before(w.refill.giveBackAt) {
-		return
-	}
-	w.refill.isGivingBack = true
-	w.env.requests.Add(1) // Close waits for it
-	w.env.spawn(func() {
-		defer w.env.requests.Add(-1)
-		mayMove := func(h *holder, f *retainedFile) bool {
-			isDonor := h.to == w.queue && h.target.failsOver && !h.target.paused
-			return isDonor && isUnfinished(f) && !f.Fixed()
-		}
-		for _, q := range queues {
-			for _, b := range selectBatches(q, mayMove) {
-				w.giveBack(b, action)
-			}
-		}
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.refill.isGivingBack = false
-		w.refill.giveBackAt = time.Now().Add(drainingPause)
-	})
-}
-
-// giveBack has the steps of a move, with the unassigned queue as the taker. The sender's copy must be intact,
-// because it becomes the only one.
-func (w *worker) giveBack(b *jobBatch, action spool.WorkerAction) {
-	release, err := b.reserve(false)
-	if err != nil {
-		return
-	}
-	defer release()
-	if len(b.files) == 0 {
-		return
-	}
-	defer w.sendFollowUps()
-	states, err := w.act(action, keysOf(b.idsOf(b.files)))
-	if err != nil {
-		w.addFollowUps(spool.WorkerRestore, b.idsOf(b.files))
-		return
-	}
-	var withdrawn []*retainedFile
-	wasBegun := map[*retainedFile]bool{}
-	for i, f := range b.files {
-		if states[i].State.Withdrawn() {
-			withdrawn = append(withdrawn, f)
-			wasBegun[f] = states[i].State != spool.ProcessingWithdrawn
-		}
-	}
-	intact, _ := intactFiles(w.env.ctx, b, withdrawn) // the worker keeps the others
-	damaged := slices.DeleteFunc(withdrawn, func(f *retainedFile) bool { return slices.Contains(intact, f) })
-	w.addFollowUps(spool.WorkerRestore, b.idsOf(damaged))
-	followUp := spool.WorkerRemove
-	if hasMovedAll := b.returnToUnassigned(intact, func(f *retainedFile) bool { return wasBegun[f] }, reasonWorkerDraining); !hasMovedAll {
-		followUp = spool.WorkerRestore
-	}
-	w.addFollowUps(followUp, b.idsOf(intact))
 }
 
 // isLeaving reports whether the worker is limited and drains.
 func (v workerView) isLeaving() bool { return v.IsLimited() && v.IsDraining }
 
-// givesBack reports whether startGiveBacks takes the files with this reach from the worker. A move would keep the worker
-// waiting for the taker, which may be vanishing too.
+// givesBack reports whether emptyLeaving takes the files with this reach from the worker. A move to another worker would
+// keep it waiting for the taker, which may be vanishing too.
 func (v workerView) givesBack(reach balance.Reach) bool {
 	return v.isLeaving() && (reach == balance.Unread || reach == balance.Retries)
 }
 
-// startGiveBacks empties the limited workers that drain.
-func startGiveBacks(cl clusterView, views []workerView) {
-	for i, v := range views {
-		isReachable := v.isCurrent && !v.respondingSince.IsZero() && !v.hasFollowUps
-		hasWaiting := v.held > 0 && v.Unread+v.Retrying > 0
-		if !v.isLeaving() || !isReachable || !hasWaiting {
-			continue
-		}
-		action := spool.WorkerWithdraw
-		if v.Retrying > 0 {
-			action = spool.WorkerWithdrawRetries
-		}
-		cl.listed[i].worker.startGiveBack(cl.known, action)
+// emptyLeaving makes the waiting files of a limited worker that drains unassigned.
+func (w *worker) emptyLeaving(v workerView, queues []*queue) {
+	isReachable := v.isCurrent && !v.respondingSince.IsZero() && !v.hasFollowUps
+	hasWaiting := v.held > 0 && v.Unread+v.Retrying > 0
+	if !v.isLeaving() || !isReachable || !hasWaiting {
+		return
+	}
+	if target := w.queue.queryTarget(); !target.failsOver || target.paused {
+		return
+	}
+	if isDue := w.beginGiveBack(); !isDue {
+		return
+	}
+	plan := movePlan{donor: w, from: v.Worker, reach: balance.Unread}
+	if v.Retrying > 0 {
+		plan.reach = balance.Retries
+	}
+	for _, q := range queues {
+		q.startUnassigning(plan)
+	}
+}
+
+func (w *worker) beginGiveBack() (isDue bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	isDue = !time.Now().Before(w.refill.giveBackAt)
+	if isDue {
+		w.refill.giveBackAt = time.Now().Add(drainingPause)
+	}
+	return isDue
+}
+
+// releaseIfEmpty tells a draining cache once that it may go, because it has nothing of this outbox any more. If the
+// request fails, the worker goes after its own timeout.
+func (w *worker) releaseIfEmpty(v workerView) {
+	isEmpty := v.held+v.Unsent == 0 && !v.hasFollowUps
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	wasReleased := w.refill.isReleased
+	w.refill.isReleased = isEmpty && v.IsDraining && w.gauge.Load().IsCache()
+	if w.refill.isReleased && !wasReleased {
+		w.env.spawn(func() { newJobsAt(w.queue).act(w.env.ctx, spool.JobRelease, []spool.ID{w.env.unusedID()}) })
 	}
 }

@@ -29,8 +29,8 @@ type refill struct {
 	// unassigned queue gets it, because a backlog would otherwise starve the files of a lost worker.
 	wasFull bool
 
-	isGivingBack bool // see startGiveBack
-	giveBackAt   time.Time
+	giveBackAt time.Time // see emptyLeaving
+	isReleased bool      // see releaseIfEmpty
 
 	rejectedUntil time.Time // after a rejection, the worker gets no files until then, or until it states room
 	backoff       retry.Backoff
@@ -102,11 +102,17 @@ func (w *worker) startWatch(done func()) {
 		began := time.Now()
 		report, err := facts.link.Act(w.env.ctx, string(w.queue.cluster), spool.WorkerAwait, []string{known.Fingerprint()})
 		w.endWatch(began, known, report.Load, err, facts.isNear)
-		if err == nil && (report.Load.Finished != known.Finished || report.Load.Running != known.Running) {
+		if err == nil && hasNews(known, report.Load) {
 			w.hurryQueries()
 		}
 		done()
 	})
+}
+
+// hasNews reports whether a query may find that a job has changed its state, or is what a job waits for.
+func hasNews(known, load spool.Load) bool {
+	hasRun := load.Finished != known.Finished || load.Running != known.Running
+	return hasRun || load.Retrying > known.Retrying || load.Asking > 0
 }
 
 func (w *worker) endWatch(began time.Time, known, load spool.Load, err error, isNear bool) {
@@ -126,19 +132,23 @@ func (w *worker) endWatch(began time.Time, known, load spool.Load, err error, is
 // hurryQueries makes the queries for the worker's files due, because it may have outcomes.
 func (w *worker) hurryQueries() {
 	for _, q := range w.queue.uploader.clusterView(w.queue.cluster).known {
-		hurryHolder(q, w.queue)
+		q.queryBy(w.queue, time.Time{})
 	}
 }
 
-func hurryHolder(q, to *queue) {
+// queryBy makes the next query to a holder due at a time, but not within minOutcomePause of the last.
+func (q *queue) queryBy(to *queue, at time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, h := range q.retention.holders {
 		if h.to != to || len(h.files) == 0 {
 			continue
 		}
-		h.backoff.Reset()
-		if at := h.askedAt.Add(minOutcomePause); at.Before(h.queryAt) {
+		if at.IsZero() {
+			h.backoff.Reset()
+			h.isHurried = h.query != nil
+		}
+		if at := later(at, h.askedAt.Add(minOutcomePause)); at.Before(h.queryAt) {
 			h.queryAt = at
 			await.Signal(q.wake)
 		}
@@ -173,23 +183,4 @@ func (u *Uploader) withoutFull(cluster fsm.ClusterName, ids []fsm.CollectorID, n
 		v := u.queueOf(cluster, id).worker.view(now)
 		return v.isRejecting || (v.IsLimited() && v.isCurrent && v.Room() == 0)
 	})
-}
-
-// unassign returns the files that wait for a full worker to the unassigned queue, unless they depend on that worker.
-// The caller must hold workMu.
-func unassign(q *queue) {
-	if !time.Now().Before(q.worker.rejectedUntil()) {
-		return
-	}
-	q.mu.Lock()
-	hasPool := q.collector.mode == fsm.ModeOne
-	files := q.schedule.Remove(func(f *file, isDelayed bool) bool {
-		isFree := f.mobility() == byMove && !f.resume
-		return hasPool && isFree && !isDelayed
-	})
-	q.mu.Unlock()
-	if len(files) > 0 {
-		q.uploader.wakeBalancer(q.cluster) // the router follows limits only in a cluster with a balancer
-		q.failover.move(files, "", false)
-	}
 }

@@ -89,7 +89,7 @@ func (g *Gauge) TakeFinished() int {
 
 // Expire forgets the counts, because the sender stops following them. It keeps the pace, the slots and the consumer's state.
 func (g *Gauge) Expire() {
-	g.load = spool.Load{Slots: g.load.Slots, State: g.load.State, Limit: g.load.Limit}
+	g.load = spool.Load{Slots: g.load.Slots, State: g.load.State, Limit: g.load.Limit, Tries: g.load.Tries}
 	g.at = time.Time{}
 	g.stall = 0
 	g.skipping = 0

@@ -1,0 +1,281 @@
+package delivery
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
+)
+
+// followUps has the actions that one collector has not confirmed: the restorations and removals that end moves, and the
+// discards of jobs that the sender has given up. It repeats them until the collector responds.
+//
+// The deletions are stored if the collector does not respond, so they outlast a restart and the collector's entry in the
+// table. A collector needs its ledger rows to find the files, so it gets no watermarks while it has follow-ups.
+type followUps struct {
+	env   *environment
+	queue *queue        // of the collector; its methods take queue.mu, so mu must not be held
+	wake  chan struct{} // capacity 1: the collector may respond now
+
+	sending longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
+	storing longlock.Mutex // held while the stored deletions are read or written; guards stored
+	stored  []byte
+
+	mu        sync.Mutex                      // guards the fields below; acquired after worker.mu
+	pending   map[spool.ID]spool.WorkerAction // by the ids under which the collector knows the files
+	isLoaded  bool                            // pending has the stored deletions
+	isLooping bool
+}
+
+// storedDeletions is the format of [outbox.Outbox.RecordDeletions].
+type storedDeletions struct {
+	Version int                             `json:"version"`
+	Keys    map[spool.WorkerAction][]string `json:"keys"`
+}
+
+const deletionsVersion = 1
+
+// isPending never waits for the disk.
+func (fu *followUps) isPending() bool {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	return fu.isPendingLocked()
+}
+
+func (fu *followUps) isPendingLocked() bool {
+	return len(fu.pending) > 0 || (!fu.isLoaded && fu.env.outbox.HasDeletions(fu.queue.name))
+}
+
+// add schedules an action for files. It never waits for the disk.
+func (fu *followUps) add(action spool.WorkerAction, ids []spool.ID) {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	if fu.pending == nil {
+		fu.pending = map[spool.ID]spool.WorkerAction{}
+	}
+	for _, id := range ids {
+		fu.pending[id] = action
+	}
+	fu.startLocked()
+}
+
+// resume makes the follow-ups due, because the collector has responded or has entered the table.
+func (fu *followUps) resume() {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	fu.startLocked()
+	if fu.isLooping {
+		await.Signal(fu.wake)
+	}
+}
+
+func (fu *followUps) startLocked() {
+	if !fu.isLooping && fu.isPendingLocked() && fu.env.ctx.Err() == nil {
+		fu.isLooping = true
+		fu.env.spawn(fu.loop)
+	}
+}
+
+// keepOffered cancels the deletion of the files that a request offers to the collector again. The collector will repeat
+// their receipts, so its copies are needed.
+func (fu *followUps) keepOffered(r *request) {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	if len(fu.pending) == 0 {
+		return
+	}
+	for _, f := range r.Files {
+		if id := r.idOf(f); fu.pending[id] != "" {
+			fu.pending[id] = spool.WorkerRestore
+		}
+	}
+}
+
+// loop runs while there are follow-ups and the table has the collector.
+func (fu *followUps) loop() {
+	defer fu.store()
+	var backoff retry.Backoff
+	for fu.continues() {
+		target := fu.queue.queryTarget()
+		policy := retry.Unavailable
+		if target.listed && target.link.Path().Near { // the consumer resumes as soon as its machine is back
+			policy = retry.Poll
+		}
+		if fu.queue.worker.isSilent() {
+			fu.store() // the request may take long to fail
+		}
+		fu.flush()
+		fu.queue.uploader.wakeBalancerIfAny(fu.queue.cluster)
+		if fu.isPending() && !await.SleepOrWake(fu.env.ctx, backoff.Next(policy), fu.wake) {
+			return
+		}
+	}
+}
+
+// continues ends the loop unless it has work. A collector that enters the table meanwhile has signalled wake.
+func (fu *followUps) continues() bool {
+	isListed := fu.queue.queryTarget().listed
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	select {
+	case <-fu.wake:
+		isListed = true
+	default:
+	}
+	fu.isLooping = isListed && fu.isPendingLocked()
+	return fu.isLooping
+}
+
+// flush sends follow-ups until none is left or a request fails.
+func (fu *followUps) flush() {
+	fu.sending.Lock()
+	defer fu.sending.Unlock()
+	defer fu.store()
+	fu.load()
+	for {
+		target := fu.queue.queryTarget()
+		isHeldBack := target.paused || fu.env.period.Load().closed
+		action, ids := fu.next(isHeldBack)
+		if len(ids) == 0 || !target.listed {
+			return
+		}
+		if isOver := fu.send(action, ids); !isOver {
+			return
+		}
+		fu.end(action, ids)
+	}
+}
+
+// send reports whether the collector has applied an action, or never will.
+func (fu *followUps) send(action spool.WorkerAction, ids []spool.ID) (isOver bool) {
+	if action != spool.JobDiscard {
+		_, err := fu.queue.worker.act(action, keysOf(ids))
+		// An inbox that is no worker any more has restored its withdrawn files by itself.
+		return err == nil || link.ErrorOf(err).Code == link.CodeNotAcknowledged
+	}
+	at := newJobsAt(fu.queue)
+	at.act(fu.env.ctx, action, ids)
+	if at.isOlder() {
+		fu.env.cfg.Logger.Warn("an inbox may keep files that were cancelled, removed or retried elsewhere", "files", len(ids),
+			"cause", at.problem(), "remedy", "delete the files and their dead letters there")
+	}
+	return at.failure == nil || at.isOlder()
+}
+
+// next returns the follow-ups for one request. A pause or a send window holds back all but an operator's discards.
+func (fu *followUps) next(isHeldBack bool) (action spool.WorkerAction, ids []spool.ID) {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	if isHeldBack {
+		action = spool.JobDiscard
+	}
+	for id, a := range fu.pending {
+		if action == "" || a == action {
+			action = a
+			ids = append(ids, id)
+		}
+		if len(ids) == link.MaxAsk {
+			break
+		}
+	}
+	return action, ids
+}
+
+func (fu *followUps) end(action spool.WorkerAction, ids []spool.ID) {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	for _, id := range ids {
+		if fu.pending[id] == action {
+			delete(fu.pending, id)
+		}
+	}
+	if len(fu.pending) == 0 {
+		fu.pending = nil // releases the memory
+	}
+}
+
+// load adds the stored deletions to the follow-ups, once.
+func (fu *followUps) load() {
+	fu.storing.Lock()
+	defer fu.storing.Unlock()
+	if fu.hasLoaded() {
+		return
+	}
+	var stored storedDeletions
+	text, err := fu.env.outbox.Deletions(fu.queue.name)
+	if err = cmp.Or(err, decodeRecord(text, &stored)); err != nil {
+		fu.env.cfg.Logger.Warn("cannot read which jobs a worker must delete, so they may run again", "queue", fu.queue.name, "err", err)
+	}
+	fu.stored = text
+
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	fu.isLoaded = true
+	all := map[spool.ID]spool.WorkerAction{}
+	for _, action := range []spool.WorkerAction{spool.WorkerRemove, spool.JobDiscard} {
+		for _, key := range stored.Keys[action] {
+			if id, err := spool.ParseID(key); err == nil {
+				all[id] = action
+			}
+		}
+	}
+	maps.Copy(all, fu.pending)
+	fu.pending = all
+}
+
+func (fu *followUps) hasLoaded() bool {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	return fu.isLoaded
+}
+
+// store makes the pending deletions durable, if they have changed.
+func (fu *followUps) store() {
+	fu.load()
+	fu.storing.Lock()
+	defer fu.storing.Unlock()
+	text := fu.encode()
+	if bytes.Equal(text, fu.stored) {
+		return
+	}
+	fu.stored = text // also after a failure, which is then logged once
+	if err := fu.env.outbox.RecordDeletions(fu.queue.name, text); err != nil && !fu.env.stopped(err) {
+		fu.env.cfg.Logger.Warn("cannot record which jobs a worker must delete, so they may run again", "queue", fu.queue.name, "err", err)
+	}
+}
+
+// encode returns the pending deletions, or nil if there are none.
+func (fu *followUps) encode() []byte {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	stored := storedDeletions{Version: deletionsVersion, Keys: map[spool.WorkerAction][]string{}}
+	for id, action := range fu.pending {
+		if action != spool.WorkerRestore {
+			stored.Keys[action] = append(stored.Keys[action], id.String())
+		}
+	}
+	if len(stored.Keys) == 0 {
+		return nil
+	}
+	for _, keys := range stored.Keys {
+		slices.Sort(keys)
+	}
+	text, _ := json.Marshal(stored) // strings always encode
+	return text
+}
+
+func keysOf(ids []spool.ID) []string {
+	keys := make([]string, len(ids))
+	for i, id := range ids {
+		keys[i] = id.String()
+	}
+	return keys
+}

@@ -1,0 +1,162 @@
+package delivery
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// A query only says whether a job has ended. This file asks a worker for the rest, and does what a job's new state requires.
+
+// retryLead is how long before its retry a job may move to another worker. The move must precede the retry.
+const retryLead = 5 * time.Second
+
+// examine asks a worker for the details that the states in its response leave open, and stores the changes. It precedes
+// applyResponse, so an operator never sees a failure that a restart would forget.
+func (q *queue) examine(qu *query, states []spool.Processing) map[*retainedFile]jobChange {
+	if !qu.target.isWorker {
+		return nil
+	}
+	load := qu.holder.to.worker.load()
+	if qu.files[0].Fixed() { // the worker keeps the attempts and the dead letter of a file that cannot move
+		load.Tries = 0
+	}
+	b, changes := q.selectUnclear(qu, states, load)
+	if len(changes) == 0 {
+		return nil
+	}
+	at := &jobsAt{collector: qu.holder.to, target: qu.target}
+	for i, report := range at.act(q.env.ctx, progressAction(load), b.idsOf(b.files)) {
+		changes[i].report = report
+		changes[i].to = changes[i].to.Progress(report, load)
+	}
+	if err := b.recordJobs(changes); err != nil { // the worker keeps its dead letters
+		return nil
+	}
+	byFile := make(map[*retainedFile]jobChange, len(changes))
+	for _, c := range changes {
+		byFile[c.file] = c
+	}
+	return byFile
+}
+
+func progressAction(load spool.Load) spool.WorkerAction {
+	if load.IsCache() {
+		return spool.JobProgress
+	}
+	return spool.JobExplain
+}
+
+// selectUnclear returns the files of a query that need their details or a new record, with the changes so far.
+func (q *queue) selectUnclear(qu *query, states []spool.Processing, load spool.Load) (b *jobBatch, changes []jobChange) {
+	b = &jobBatch{queue: q, holder: qu.holder}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i, f := range qu.files {
+		j := f.job()
+		isRetriedThere := j.State == job.Failed && states[i].State == spool.ProcessingPending
+		if !f.isReserved && (isRetriedThere || j.NeedsProgress(states[i], load)) {
+			b.files = append(b.files, f)
+			changes = append(changes, jobChange{file: f, from: j, to: j.Report(states[i])})
+		}
+	}
+	return b, changes
+}
+
+// followJobs acts on the jobs of a query after its response has been applied.
+func (q *queue) followJobs(qu *query) {
+	h := qu.holder
+	for _, b := range q.selectAmong(h, qu.files, func(f *retainedFile) bool { return f.job().IsCancelled }) {
+		b.dropCancelled()
+	}
+	if len(qu.examined) == 0 {
+		return
+	}
+	for _, b := range q.selectAmong(h, qu.files, func(f *retainedFile) bool { return qu.examined[f].to.IsSettled && f.job().IsSettled }) {
+		q.env.spawn(b.discardSettled)
+	}
+	for f, c := range qu.examined {
+		switch {
+		case !c.report.AwaitsRetry || c.to.HasEnded():
+		case c.report.RetryIn > retryLead:
+			q.queryBy(h.to, time.Now().Add(c.report.RetryIn-retryLead+time.Second))
+		default:
+			q.moveRetry(h.to.worker, f)
+		}
+	}
+}
+
+// discardSettled has a worker delete the failed jobs whose records are stored. It keeps a job of which the sender's copy
+// is damaged.
+func (b *jobBatch) discardSettled() {
+	intact, _ := b.intact(b.queue.env.ctx, b.files) // a retry reports the damage
+	b.holder.to.followUps.add(spool.JobDiscard, b.idsOf(intact))
+}
+
+// dropCancelled drops the cancelled jobs whose last run has failed.
+func (b *jobBatch) dropCancelled() {
+	q := b.queue
+	if q.reserve(b, false) != nil {
+		return // the next query tries again
+	}
+	defer q.endReservation(b)
+	at := newJobsAt(b.holder.to)
+	var ended, failed []*retainedFile
+	for i, report := range at.act(q.env.ctx, spool.JobCancel, b.idsOf(b.files)) {
+		if report.State == spool.ProcessingFailed {
+			failed = append(failed, b.files[i])
+		} else if isGone(report.State) {
+			ended = append(ended, b.files[i])
+		}
+	}
+	at.discard(q.env.ctx, b.idsOf(failed))
+	_, _ = b.drop(q.env.ctx, append(ended, failed...)) // a file that stays is sent again, and is still cancelled
+}
+
+// moveRetry moves a job that awaits its retry to a worker with a free slot, unless the job has failed there too.
+func (q *queue) moveRetry(donor *worker, f *retainedFile) {
+	cl := q.uploader.clusterView(q.cluster)
+	if !cl.isModeOne {
+		return
+	}
+	now := time.Now()
+	plan := movePlan{
+		donor: donor,
+		from:  donor.view(now).Worker,
+		reach: balance.Retries,
+		why:   "an attempt has failed, and another worker has a free slot",
+		only:  f,
+	}
+	plan.from.Retrying = max(1, plan.from.Retrying)
+	for _, i := range rand.Perm(len(cl.listed)) {
+		taker := cl.listed[i].worker
+		v := taker.view(now)
+		isFree := v.isCurrent && v.State == balance.Working && v.FreeSlots() > 0
+		if taker == donor || !isFree || !v.mayTake {
+			continue
+		}
+		plan.taker = taker
+		plan.to = v.Worker
+		if m := q.reserveMove(plan, 1); m != nil {
+			m.start(cl.failoverAfter, func() {})
+			return
+		}
+	}
+}
+
+// isolateSuspects tells the collector which jobs of a request must run alone. Only a cache acts on that, but a new
+// worker has not said yet whether it is one.
+func (r *request) isolateSuspects() {
+	var ids []spool.ID
+	for _, f := range r.Files {
+		if f.job.IsSuspect() {
+			ids = append(ids, r.idOf(f))
+		}
+	}
+	if len(ids) > 0 {
+		newJobsAt(r.to).act(r.env.ctx, spool.JobIsolate, ids) // the upload reports a collector that fails
+	}
+}
