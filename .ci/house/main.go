@@ -1,6 +1,6 @@
 // Command house checks the rules of this project that general linters do not know: which top-level
 // directories exist, which package may import which, which calls are forbidden where, how much a condition or a
-// line may hold, and how many methods a type may have. It reads the files below the working directory, prints one
+// line may hold, and who may take a mutex. It reads the files below the working directory, prints one
 // line per violation, and exits with 1 if there are any.
 package main
 
@@ -23,7 +23,7 @@ var (
 )
 
 func main() {
-	findings, err := checkAll(os.DirFS("."))
+	findings, err := check(os.DirFS("."))
 	for _, f := range findings {
 		fmt.Println(f)
 	}
@@ -33,16 +33,6 @@ func main() {
 	if err != nil || len(findings) > 0 {
 		os.Exit(1)
 	}
-}
-
-// checkAll returns the violations in single files, and then the violations of types, which span files.
-func checkAll(tree fs.FS) ([]string, error) {
-	inFiles, err := check(tree)
-	if err != nil {
-		return inFiles, err
-	}
-	inTypes, err := checkMethods(tree, recordedMethods)
-	return append(inFiles, inTypes...), err
 }
 
 // check reads every Go, JavaScript and Markdown file of the tree and returns the violations in file order.

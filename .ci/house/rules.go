@@ -80,7 +80,7 @@ func belowMain(file string) bool {
 
 func isPure(file string) bool {
 	isPlanner := within(file, "node/sending/delivery/schedule") || within(file, "node/sending/delivery/balance")
-	return !isTest(file) && (within(file, "fsm") || isPlanner)
+	return !isTest(file) && (within(file, "fsm") || isPlanner || within(file, "node/sending/delivery/job"))
 }
 
 // checkFile returns the findings in one file, named by its path in the tree.
@@ -118,6 +118,7 @@ func checkFile(file string, src []byte) ([]string, error) {
 		checkConditions(parsed, reportText)
 		checkStatements(parsed, reportText)
 		checkPairs(parsed, reportText)
+		checkLocks(file, parsed, reportText)
 		checkFields(fset.File(parsed.Package), parsed, reportText)
 		checkLineLengths(fset.File(parsed.Package), parsed, src, reportText)
 	}
