@@ -174,6 +174,9 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 		n.loops.Go(n.rightsLoop)
 	}
 	n.loops.Go(n.outboxes.SweepLoop)
+	if results := n.outboxes.Results; results != nil {
+		n.loops.Go(func() { results.Loop(n.life) })
+	}
 	n.state.SetPhase(status.Running)
 	n.log.Info("ready", "name", cfg.Name, "node", n.id.Get().NodeID, "http", n.Addr(), "version", version)
 	return n, nil

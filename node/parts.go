@@ -137,12 +137,13 @@ func (n *Node) openParts() (err error) {
 		CheckDirectory: n.checkDirectory,
 		Cache:          n.cache,
 		DropResults:    n.dropResults,
+		HeldJobs:       n.heldJobs,
 		Pause:          func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
 	})
 	if err != nil {
 		return err
 	}
-	n.outboxes, err = sending.New(n.life, sending.Config{
+	n.outboxes, err = sending.New(n.life, n.withJobs(sending.Config{
 		Outboxes:       n.cfg.Uploaders,
 		DataDir:        dir,
 		NodeID:         nodeID,
@@ -165,7 +166,7 @@ func (n *Node) openParts() (err error) {
 		Generation:     func() uint64 { return n.id.Get().NetworkGeneration },
 		IsFirstStart:   n.isFirstStart,
 		IsFirstDevice:  n.network.IsFirstDevice,
-	})
+	}))
 	if err != nil {
 		return err
 	}

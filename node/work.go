@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -35,7 +37,27 @@ func (n *Node) newCache() *cache.Jobs {
 
 // dropResults implements receiving.Config.DropResults.
 func (n *Node) dropResults(ctx context.Context, ids []spool.TrackingID) error {
-	return nil
+	return n.outboxes.Results.Drop(ctx, ids)
+}
+
+// heldJobs implements receiving.Config.HeldJobs. Workers that send to their own pool hold no jobs, because their results
+// would wait for the room that they take.
+func (n *Node) heldJobs() int {
+	for _, u := range n.cfg.Uploaders {
+		if slices.Contains(u.Nexthop.Clusters(), n.cfg.Collectors[0].Cluster) {
+			return 0
+		}
+	}
+	return n.outboxes.Results.Held()
+}
+
+// withJobs connects the outbox of the command work to its inbox.
+func (n *Node) withJobs(cfg sending.Config) sending.Config {
+	if n.cache != nil {
+		cfg.Jobs = n.inboxes
+		cfg.AwaitSend = n.cache.AwaitSend
+	}
+	return cfg
 }
 
 // Registration returns why an inbox is not in the table. The condition is healthy if all are.

@@ -22,7 +22,8 @@ type Load struct {
 	StoppedFor time.Duration
 	// Limit is the most files that the worker holds in Unread, Running and Receiving together, or 0 for any number.
 	Limit int
-	// Receiving counts the uploads in flight. It is 0 without a Limit.
+	// Receiving counts the uploads in flight, and for the command work also the jobs whose results have reached no inbox.
+	// It is 0 without a Limit.
 	Receiving int
 	// Tries is the flag --tries of the command work. It is 0 for any other worker, and for version 0.11.0.
 	Tries int

@@ -42,6 +42,7 @@ type role struct {
 	isLeaving atomic.Bool       // see Inboxes.BeginLeaving
 	worker    transfer.Worker   // nil without the option `worker`
 	cache     *cache.Jobs       // nil unless cfg.IsOfWork
+	heldJobs  func() int        // see Config.HeldJobs; may be nil
 	isClosing atomic.Bool
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed

@@ -79,6 +79,8 @@ type Config struct {
 	// from the node's outbox. It may be called again for the same jobs.
 	Cache       *cache.Jobs
 	DropResults func(context.Context, []spool.TrackingID) error
+	// HeldJobs, if not nil, counts the jobs of that collector whose results have reached no inbox. It must not block.
+	HeldJobs func() int
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -131,6 +133,7 @@ func (in *Inboxes) Open(
 	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
 	if c.IsOfWork {
 		r.cache = in.cfg.Cache
+		r.heldJobs = in.cfg.HeldJobs
 	}
 	r.worker = r.newWorker()
 	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }

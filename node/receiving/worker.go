@@ -73,7 +73,7 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		receiving := box.Receiving() // first, so that a file that is published meanwhile is not missed
 		report.Load = count.loadAfter(box.Arrivals())
 		if report.Load.Limit > 0 {
-			report.Load.Receiving = receiving
+			report.Load.Receiving = receiving + w.role.countHeld()
 		}
 		if w.role.cache != nil {
 			report.Load.Tries = w.role.cache.Tries()

@@ -76,5 +76,5 @@ func (r *role) admits(receiving int) bool {
 		return false
 	}
 	load, ok := r.worker.Load()
-	return !ok || load.Unread+load.Running+receiving < load.Limit
+	return !ok || load.Unread+load.Running+receiving+r.countHeld() < load.Limit
 }

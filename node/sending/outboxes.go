@@ -79,6 +79,9 @@ type Config struct {
 	Poller intake.Poller
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
 	RetainingHere func() map[fsm.CollectorID]bool
+	// Jobs and AwaitSend are set only for the command work. AwaitSend returns nil once the results of a job may be sent.
+	Jobs      Jobs
+	AwaitSend func(context.Context, spool.TrackingID) error
 }
 
 // Outboxes opens and closes the outboxes as their directories and the configuration change, and reports on them. Safe
@@ -90,6 +93,7 @@ type Config struct {
 type Outboxes struct {
 	Router  *Router
 	Flusher *Flusher
+	Results *Results // nil without Config.Jobs
 
 	life    context.Context // ends when the node closes
 	node    *Config         // as given to New; dirs has the current outboxes
@@ -138,6 +142,10 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		History:   cfg.History,
 		OpenFiles: delivery.NewOpenFiles(disk.MaxOpenFiles()),
 	}
+	if cfg.Jobs != nil {
+		o.Results = newResults(o)
+		common.MaySendResult = o.Results.gate.allows
+	}
 	o.opener = &opener{node: o.node, common: common, router: o.Router, moved: o.checkSoon}
 	o.followCopies(slices.Sorted(maps.Keys(cfg.Mounts.Saved())), cfg.Outboxes)
 	return o, nil
@@ -168,6 +176,9 @@ func (o *Outboxes) Close(ctx context.Context) error {
 	<-o.rescans.Stop().Done()
 	o.Flusher.countBeforeClose(ctx)
 	closeErr := diskguard.CloseAll(ctx, o.dirs.roles())
+	if o.Results != nil {
+		o.Results.gate.waits.Wait()
+	}
 	o.dirs.close()
 	o.Flusher.logBacklogs()
 	return errors.Join(attemptErr, closeErr)

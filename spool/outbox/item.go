@@ -230,7 +230,7 @@ func (q *Queue) loadItem(w queueEntry) (it Item, exists bool, err error) {
 		Urgent:         w.urgent,
 		Fixed:          seq >= firstSeq && seq&fixedBit != 0,
 		FromEarlierRun: epoch != q.o.ids.epoch,
-		Released:       q.isReleased(w.fileKey),
+		Released:       q.isIn(&q.released, w.fileKey),
 		Note:           w.note,
 		queue:          q,
 	}

@@ -186,10 +186,11 @@ func (q *Queue) recordReleasedLocked(it Item) {
 	}
 }
 
-func (q *Queue) isReleased(k fileKey) bool {
+// isIn reports whether a file is in the set of the retained or of the released files.
+func (q *Queue) isIn(set *keySet, k fileKey) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.released.contains(k)
+	return set.contains(k)
 }
 
 // Delivered counts the files of a queue that have had a receipt in this run.

@@ -37,6 +37,9 @@ type Config struct {
 	Logger   *slog.Logger // required
 	// OpenFiles is shared by the uploaders of a process; nil for no limit.
 	OpenFiles *OpenFiles
+	// MaySendResult, if not nil, is asked before each upload of a file whose tag has a tracking id. After false, the file
+	// waits for a moment. It must return soon.
+	MaySendResult func(job spool.TrackingID) bool
 }
 
 // Rules selects the clusters for a file.

@@ -114,6 +114,9 @@ func (r *request) positionOf(o link.Offer) spool.Position {
 
 // open opens a file as [reader.open] does.
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
+	if r.isGated(f) {
+		return o, nil, errGated
+	}
 	o, release, err = r.env.reader.open(r.env.ctx, r.from.files, f, r.hashModeOf(f))
 	if err != nil {
 		f.damage = cmp.Or(f.item.SharedDamage(), f.damage)

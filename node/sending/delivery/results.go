@@ -101,7 +101,7 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 			if r.results[i].Receipt.Superseded {
 				q.totals.Superseded++
 			}
-		} else if code := link.ErrorOf(err).Code; !r.windowClosed && f.countsFailure(code) {
+		} else if code := link.ErrorOf(err).Code; !r.windowClosed && !wasGated(err) && f.countsFailure(code) {
 			q.totals.countFailure(code, 1)
 		}
 	}

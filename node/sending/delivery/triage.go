@@ -57,6 +57,10 @@ func (t *triage) each(r *request, failed func(*file, *link.Error) (requeue bool)
 			requeued = append(requeued, f)
 			continue
 		}
+		if wasGated(r.results[i].Err) {
+			t.delayGated(f)
+			continue
+		}
 		f.attempts++
 		if err := r.results[i].Err; err == nil {
 			t.delivered = append(t.delivered, f)

@@ -23,6 +23,7 @@ type Withdrawal struct {
 	Matches func(name string) bool
 	Before  time.Time // files that are claimed later stay; zero for no limit
 	DryRun  bool
+	Selects func(outbox.Item) bool // narrows Matches, except in a dry run; may be nil, and must not block
 }
 
 // Withdrawn is the result of a withdrawal, or what it would be. A file counts once for each of its queues.
@@ -139,6 +140,9 @@ func (w *withdrawer) drop(ctx context.Context) error {
 }
 
 func (w *withdrawer) selects(it outbox.Item) bool {
+	if w.Selects != nil && !w.Selects(it) {
+		return false
+	}
 	return w.Matches(it.Name) && (w.Before.IsZero() || it.Since.Before(w.Before))
 }
 

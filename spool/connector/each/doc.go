@@ -51,7 +51,7 @@
 // waiting.go reports why an output does not leave, and foreign.go frees the outputs of another or a lost inbox.
 // lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
 // substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names,
-// and pending.go the files that are running or wait for their outputs.
+// and pending.go the files that are running or wait for their outputs. results_failed.go fails an input whose output has failed.
 //
 // # On disk
 //

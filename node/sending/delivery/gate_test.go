@@ -1,0 +1,103 @@
+package delivery
+
+import (
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// dropResult is like drop for a result of a job. The uploader must not be running.
+func (b *fixture) dropResult(name string, job spool.TrackingID) {
+	b.t.Helper()
+	dir, err := disk.Open(b.dir)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer func() { _ = dir.Close() }()
+	f, err := dir.Create(name, 0o644)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer func() { _ = f.Close() }()
+	if _, err := f.Write([]byte("content of " + name)); err != nil {
+		b.t.Fatal(err)
+	}
+	if err := f.SetTag(spool.TrackingTag + string(job)); err != nil || f.Tag() == "" {
+		b.t.Skipf("the file system has no extended attributes: %v", err)
+	}
+}
+
+func TestGatedResultDelaysOnlyItselfAndIsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		old, fresh := spool.NewTrackingID([]byte("old")), spool.NewTrackingID([]byte("fresh"))
+		var isConfirmed atomic.Bool
+		b.cfg.MaySendResult = func(job spool.TrackingID) bool { return job == fresh || isConfirmed.Load() }
+		b.dropResult("old", old)
+		b.dropResult("fresh", fresh)
+		b.drop("plain")
+		b.start()
+		b.advance(2 * time.Minute)
+		b.wantHas("a", "fresh", "plain")
+		if failures := b.up.Totals().Failures; len(failures) > 0 || b.status("a").Condition.Status == spool.StatusStuck {
+			t.Errorf("failures %v:\n%s", failures, b.dump())
+		}
+		isConfirmed.Store(true)
+		b.advance(2 * gatePause)
+		b.wantHas("a", "fresh", "old", "plain")
+		b.stop()
+	})
+}
+
+func TestWithdrawalSelectsOneOfTwoFilesWithTheSameName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		b.unreachable("a")
+		old, fresh := spool.NewTrackingID([]byte("old")), spool.NewTrackingID([]byte("fresh"))
+		for _, job := range []spool.TrackingID{old, fresh} {
+			b.stop()
+			b.dropResult("film", job)
+			b.start()
+			b.advance(time.Minute)
+		}
+		if _, err := os.Stat(filepath.Join(b.dir, "film")); err == nil {
+			t.Fatal("the result is unclaimed")
+		}
+		jobOf := func() map[outbox.Inode]spool.TrackingID {
+			results, err := b.ob.Results(t.Context(), true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			jobs := map[outbox.Inode]spool.TrackingID{}
+			for _, r := range results {
+				jobs[r.Inode] = r.Job
+			}
+			return jobs
+		}
+		before := jobOf()
+		_, err := b.up.Withdraw(t.Context(), Withdrawal{
+			Cluster: "c",
+			Matches: func(string) bool { return true },
+			Selects: func(it outbox.Item) bool { return before[it.Inode()] == old },
+		})
+		b.advance(time.Second)
+		after := jobOf()
+		if err != nil || len(before) != 2 || len(after) != 1 {
+			t.Fatalf("the results were %v, and are %v: %v", before, after, err)
+		}
+		for _, job := range after {
+			if job != fresh {
+				t.Error("the other result is left")
+			}
+		}
+		b.stop()
+	})
+}
