@@ -11,6 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -30,6 +31,7 @@ func (r *resident) hasJobAlarm() bool {
 }
 
 func TestFailureOfADepartedWorkerIsCriticalThroughRestarts(t *testing.T) {
+	tier.Quick(t, "Every job ends")
 	t.Parallel()
 	for _, remedy := range []string{"retry", "remove"} {
 		simnet.Run(t, remedy, func(t *testing.T) {

@@ -22,7 +22,8 @@
 //
 // In a cluster of workers, new files go to the worker with the fewest unfinished files for each slot (worker_route.go).
 // A balancer follows the workers' loads (balancer.go, worker.go), and moves retained files to a worker that would begin
-// them sooner (move*.go). Package balance makes these decisions, and its design has the protocol.
+// them sooner (move*.go). Package balance makes these decisions, and its design has the protocol. Package job has the
+// states of a retained file. The queue follows them (job_progress.go), and stores a failure (job_record.go).
 //
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
 // queue only through step 7, or when an operator moves or drops it (change.go).
@@ -64,9 +65,10 @@
 // the receipt. A released file was retained until the queue forgot the receipt. A recall recovers forgotten receipts
 // with a query instead of an upload.
 //
-// A follow-up is the request that ends a move at a worker, by removing or restoring the worker's copy.
+// A follow-up is a request that a collector has yet to confirm. It deletes or restores the collector's copy of a file.
 //
 // A job is a retained file as an operator sees it (jobs.go). A discard is the request that deletes a job at its holder.
+// A cache is a worker of the command work.
 //
 // A lead is a retained file whose state has just changed. The next query asks for its neighbors.
 //
