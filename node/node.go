@@ -194,6 +194,9 @@ func (n *Node) startSampling() {
 // startLoops starts the loops that keep credentials, routes, pauses and expectations up to date.
 func (n *Node) startLoops() {
 	n.loops.Go(n.outboxes.Router.PauseLoop)
+	if n.cache != nil {
+		n.loops.Go(func() { n.cache.WatchLoop(n.life) })
+	}
 	if n.cfg.Kind() == config.KindMember {
 		n.loops.Go(n.expectLoop)
 		n.loops.Go(n.networkFlagLoop)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -29,10 +31,22 @@ func (w Worker) Cache() *cache.Jobs { return w.n.cache }
 func (n *Node) newCache() *cache.Jobs {
 	for _, c := range n.cfg.Collectors {
 		if c.IsOfWork {
-			return cache.New(cache.Config{Tries: c.Tries})
+			return cache.New(cache.Config{
+				Tries:       c.Tries,
+				LeaseTime:   func() time.Duration { return n.leaseTime(c.Cluster) },
+				IsConnected: func() bool { return n.network.Outage() == nil && n.Worker().Registration().OK() },
+				Logger:      n.log.With("component", "work"),
+			})
 		}
 	}
 	return nil
+}
+
+// leaseTime returns the failover_after of a cluster, but at most the default. The jobs of a silent worker also move when
+// it leaves the table, even with `never`.
+func (n *Node) leaseTime(cluster fsm.ClusterName) time.Duration {
+	table, _ := n.network.Table()
+	return min(cmp.Or(table.Clusters[cluster].FailoverAfter, fsm.DefaultFailoverAfter), fsm.DefaultFailoverAfter)
 }
 
 // dropResults implements receiving.Config.DropResults.
@@ -96,18 +110,15 @@ func (w Worker) SetDraining(ctx context.Context, isDraining bool) error {
 
 const (
 	settlePoll = 50 * time.Millisecond
-	// reportTime is how long a worker waits for a sender that does not ask for the outcome of its job, or take it back.
-	reportTime = 10 * time.Second
-	// reasonTime lets a sender fetch the error text of a failure that it has just learned of.
-	reasonTime = 300 * time.Millisecond
+	reportTime = receiving.ReportTime
 )
 
 // ErrSilentSender is returned by [Worker.Settle].
 var ErrSilentSender = errors.New("a sender has neither taken its job back nor asked for the outcome within " + reportTime.String())
 
-// Settle sends the results, and waits until the senders know how their jobs have ended. If it returns early, the
-// error is the cause: the deadline, the end of ctx, an outage, an unreadable inbox or ErrSilentSender.
-// No command may be running. Only CheckDisposable, Leave and Close may follow it.
+// Settle sends the results, and waits until the senders have confirmed how their jobs have ended. If it returns
+// early, the error is the cause: the deadline, the end of ctx, an outage, an unreadable inbox or
+// ErrSilentSender. No command may be running. Only CheckDisposable, Leave and Close may follow it.
 func (w Worker) Settle(ctx context.Context, deadline time.Time) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, deadline, errors.New("--flush-timeout has passed"))
 	flushed := make(chan struct{})
@@ -121,7 +132,6 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) error {
 	}()
 	// The time without a transfer is counted in polls, because an overloaded worker is slow to respond to its senders too.
 	var quiet time.Duration
-	var lastUnreported time.Time
 	for await.Sleep(ctx, settlePoll) {
 		if err := w.Outage(); err != nil {
 			return err
@@ -136,9 +146,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) error {
 		switch {
 		case jobs.Sending+jobs.Withdrawn > 0: // a sender may need minutes to verify or move a large job
 			quiet = 0
-		case jobs.Unreported+jobs.Returned > 0 && isPatient:
-			lastUnreported = time.Now()
-		case hasJobs && isPatient, time.Since(lastUnreported) < reasonTime, !isClosed(flushed):
+		case hasJobs && isPatient, jobs.Unreleased > 0, !isClosed(flushed):
 			continue
 		case hasJobs:
 			return ErrSilentSender

@@ -34,10 +34,15 @@ const MaxJobs = 128
 // IsForJobs reports whether the response to the action has [WorkerReport.Jobs].
 func (a WorkerAction) IsForJobs() bool {
 	switch a {
-	case JobExplain, JobRetry, JobDiscard, JobCancel, JobProgress, JobIsolate, JobRelease:
+	case JobExplain, JobRetry, JobDiscard, JobCancel:
 		return true
 	}
-	return false
+	return a.IsForCache()
+}
+
+// IsForCache reports whether only a worker with [Load.IsCache] offers the action.
+func (a WorkerAction) IsForCache() bool {
+	return a == JobProgress || a == JobIsolate || a == JobRelease
 }
 
 // Job is what an inbox reports to a sender about one of its files. The state may be [ProcessingRunning] or

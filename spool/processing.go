@@ -43,7 +43,7 @@ type Processing struct {
 	// Reason classifies a failure, such as "exit code 65". It is set only with [ProcessingFailed]. Every
 	// sender may read it, so it never contains a command's output, a path or a server's response.
 	Reason string
-	// NeedsRefill is set by a consumer that has lost the content of a failed file. It is never transmitted: the
+	// NeedsRefill is set by a consumer that has lost the content of a file. It is never transmitted: the
 	// inbox forgets the file and reports [ProcessingUnknown] instead.
 	NeedsRefill bool
 }

@@ -17,6 +17,8 @@ const (
 	headerAwait = "Relay-Await"
 	// maxHold is below the idle timeouts of common proxies.
 	maxHold = 25 * time.Second
+	// maxAskingHold applies while a job asks, which the sender may not know yet.
+	maxAskingHold = time.Second
 	// A held poll compares the load after a tenth of the time that it has waited, within these bounds.
 	minHoldPause = 10 * time.Millisecond
 	maxHoldPause = 500 * time.Millisecond
@@ -37,6 +39,9 @@ func (c *Collector) hold(r *http.Request) {
 			return
 		}
 		asking = load.Asking
+		if asking > 0 && time.Since(began) >= maxAskingHold {
+			return
+		}
 		if !await.Sleep(r.Context(), min(maxHoldPause, max(minHoldPause, time.Since(began)/10))) {
 			return
 		}

@@ -17,15 +17,22 @@ func (in *Inboxes) publishedFunc(r *role, record recorder) func([]inbox.Publicat
 	return func(all []inbox.Publication) {
 		record.published(all)
 		for _, p := range all {
-			if r.acknowledgesProcessed() {
-				r.retention.published(p, senderOf)
-			}
-			if r.cfg.Worker {
-				r.outcomes.published(p)
-			}
+			r.recordPublished(p, senderOf)
 			if in.cfg.Arrived != nil {
 				in.cfg.Arrived(Arrival{Collector: record.collector, Node: record.eventOf(p).Peer, Site: p.Sender.Name, Bytes: p.Size})
 			}
 		}
+	}
+}
+
+func (r *role) recordPublished(p inbox.Publication, senderOf func(inbox.Publication) string) {
+	if r.acknowledgesProcessed() {
+		r.retention.published(p, senderOf)
+	}
+	if r.cfg.Worker {
+		r.outcomes.published(p)
+	}
+	if r.cache != nil {
+		r.recordUpload(p.ID)
 	}
 }

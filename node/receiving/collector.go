@@ -43,6 +43,7 @@ type role struct {
 	worker    transfer.Worker   // nil without the option `worker`
 	cache     *cache.Jobs       // nil unless cfg.IsOfWork
 	heldJobs  func() int        // see Config.HeldJobs; may be nil
+	abandoner *abandoner        // set with cache
 	isClosing atomic.Bool
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed
@@ -96,7 +97,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		TakenOver:            record.takenOver,
 		Removed:              record.removed,
 		AcknowledgeProcessed: r.acknowledgesProcessed(),
-		Journal:              eachJournal,
+		Journal:              r.journal,
 		WasAway:              in.wasAway(c),
 		Monitor:              &r.monitor,
 		Worker:               c.Worker,
@@ -129,6 +130,8 @@ func (r *role) endpoint() transfer.Inbox {
 	switch {
 	case r.stalled.Load():
 		return stalledInbox{box, r.acknowledgesProcessed()}
+	case r.cache != nil:
+		return cachingInbox{observedInbox{trackingInbox{box, &r.monitor}, &r.retention, &r.outcomes}, r}
 	case r.acknowledgesProcessed():
 		return observedInbox{trackingInbox{box, &r.monitor}, &r.retention, &r.outcomes}
 	}

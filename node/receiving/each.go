@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history/deadletter"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -31,7 +32,9 @@ type EachStatus struct {
 
 	isWorker  bool // the inbox has the option worker
 	isTracked bool // the inbox acknowledges processed files; set only in a Status
-	pace      pace
+	// isDeadAtSender is set while the senders are expected to take all dead letters over.
+	isDeadAtSender bool
+	pace           pace
 
 	stoppedSince   time.Time // see StoppedSince
 	blockedSince   time.Time // since when the node has seen a Blocker; zero without one
@@ -51,7 +54,8 @@ func (s EachStatus) StoppedSince() time.Time { return s.stoppedSince }
 
 // eachWatcher holds the node's view of `bucket-relay each`, a separate process, in one inbox.
 type eachWatcher struct {
-	watch  each.Watch // not safe for concurrent use
+	watch  each.Watch  // not safe for concurrent use
+	cache  *cache.Jobs // nil unless the inbox belongs to `bucket-relay work`
 	status atomic.Pointer[EachStatus]
 }
 
@@ -60,6 +64,7 @@ func (l *eachWatcher) refresh(unread inbox.Unread, isWorker bool) {
 	activity, activityErr := l.watch.Activity()
 	serving, servingErr := l.watch.Serving()
 	s := EachStatus{Counts: counts, Serving: serving, Activity: activity, Err: cmp.Or(err, activityErr, servingErr), isWorker: isWorker}
+	s.isDeadAtSender = l.cache != nil && s.Dead > 0 && !hasUnclaimedDead(l.cache, l.watch.Inbox)
 	s = s.following(*l.status.Load(), unread)
 	l.status.Store(&s)
 }
@@ -185,7 +190,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		add("each-unnumbered", skipped.Entries, fmt.Sprintf("`bucket-relay each --ordered` skips entries that are not numbered files, such as %q", skipped.Example),
 			fmt.Sprintf("move them out of %s, or run `bucket-relay each` for them in another directory", path))
 	}
-	if s.Dead > 0 {
+	if s.Dead > 0 && !s.isDeadAtSender {
 		c := spool.Stuck(spool.CodeDeadLetters, "`bucket-relay each` has dead letters",
 			deadRemedy("returns a file to the inbox", "deletes it"))
 		if s.isTracked {

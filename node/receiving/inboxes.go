@@ -132,7 +132,7 @@ func (in *Inboxes) Open(
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
 	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
 	if c.IsOfWork {
-		r.cache = in.cfg.Cache
+		r.useCache(in.life, in.cfg.Cache, in.cfg.DropResults)
 		r.heldJobs = in.cfg.HeldJobs
 	}
 	r.worker = r.newWorker()

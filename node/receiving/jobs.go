@@ -2,6 +2,8 @@ package receiving
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -37,16 +39,42 @@ func (j *jobs) Act(ctx context.Context, action spool.WorkerAction, keys []string
 	if err != nil {
 		return nil, err
 	}
+	switch {
+	case j.role.cache != nil:
+		err = j.changeCached(ctx, action, keys, ids)
+	case action.IsForCache():
+		err = fmt.Errorf("%w: the inbox does not belong to `bucket-relay work`", errors.ErrUnsupported)
+	default:
+		err = j.monitored(func() error { return j.change(ctx, action, keys, ids) })
+	}
+	if err != nil {
+		return nil, err
+	}
 	return unlessStalled(&j.role.monitor, func() ([]spool.Job, error) {
-		if err := j.change(ctx, action, keys, ids); err != nil {
-			return nil, err
-		}
 		all, err := j.states(keys, ids)
-		if err != nil || action != spool.JobExplain {
+		if err != nil || (action != spool.JobExplain && action != spool.JobProgress) {
 			return all, err
 		}
-		return all, j.explain(ctx, all, ids, j.mayReadErrors(from))
+		if err := j.explain(ctx, all, ids); err != nil {
+			return nil, err
+		}
+		withText := j.mayReadErrors(from)
+		for i := range all {
+			if action == spool.JobProgress {
+				j.role.cache.AddProgress(ids[i], &all[i])
+			}
+			if f := all[i].Failure; !withText {
+				all[i].Failure = spool.Failure{Code: f.Code, Attempts: f.Attempts}
+			}
+		}
+		return all, nil
 	})
+}
+
+// monitored returns the error of change, or errInboxStalled.
+func (j *jobs) monitored(change func() error) error {
+	_, err := unlessStalled(&j.role.monitor, func() (struct{}, error) { return struct{}{}, change() })
+	return err
 }
 
 // change applies an action. The dead letters come last, because a file may become one meanwhile.
@@ -88,13 +116,17 @@ func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []str
 
 // states returns the jobs without their failures.
 func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error) {
-	running, err := each.Running(j.role.cfg.Spool) // first, so that a file that ends meanwhile does not seem to wait
+	running, err := j.running(ids) // first, so that a file that ends meanwhile does not seem to wait
 	if err != nil {
 		return nil, err
 	}
 	states, err := j.role.inbox.Load().States(keys)
 	if err != nil {
 		return nil, err
+	}
+	if j.role.cache != nil {
+		j.role.renew(keys, states)
+		j.role.outcomes.answered(keys, states)
 	}
 	outputs, err := each.OutputsSince(j.role.cfg.Spool, ids)
 	if err != nil {
@@ -116,8 +148,20 @@ func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error
 	return all, nil
 }
 
+// running returns which of the jobs are running.
+func (j *jobs) running(ids []spool.TrackingID) (map[spool.TrackingID]bool, error) {
+	if j.role.cache == nil {
+		return each.Running(j.role.cfg.Spool)
+	}
+	running := map[spool.TrackingID]bool{}
+	for _, id := range ids {
+		running[id] = j.role.cache.IsRunning(id)
+	}
+	return running, nil
+}
+
 // explain adds the failures to jobs.
-func (j *jobs) explain(ctx context.Context, all []spool.Job, ids []spool.TrackingID, withText bool) error {
+func (j *jobs) explain(ctx context.Context, all []spool.Job, ids []spool.TrackingID) error {
 	dead, idOf, err := j.deadLetters(ids)
 	if err != nil {
 		return err
@@ -133,11 +177,7 @@ func (j *jobs) explain(ctx context.Context, all []spool.Job, ids []spool.Trackin
 			continue
 		}
 		all[i].Age = time.Since(why.At)
-		all[i].Failure = spool.Failure{Code: why.Code, Attempts: why.Tries}
-		if withText {
-			all[i].Failure.Cause = why.Reason
-			all[i].Failure.Output = why.Output
-		}
+		all[i].Failure = spool.Failure{Code: why.Code, Attempts: why.Tries, Cause: why.Reason, Output: why.Output}
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
@@ -11,6 +12,10 @@ import (
 
 // maxOpenOutcomes bounds the files that a worker remembers. A sender that retains nothing never asks for an outcome.
 const maxOpenOutcomes = 1 << 12
+
+// ReportTime is how long a stopping worker waits for a sender that does not ask for the outcome of its job, take it back,
+// or confirm an outcome.
+const ReportTime = 10 * time.Second
 
 // harmlessReturns is how often a sender may restore a file before the worker assumes that the sender cannot take it. A sender
 // also restores a file after a lost response or a failed move.
@@ -24,6 +29,8 @@ type openOutcomes struct {
 	// returned counts, by bare key, how often a sender has tried to take a file and has left it here. A sender does that if its
 	// own copy is damaged.
 	returned map[string]int
+	// told has the time at which each outbox was last told an outcome, until it sends [spool.JobRelease].
+	told map[spool.SpoolID]time.Time
 }
 
 func (o *openOutcomes) published(p inbox.Publication) {
@@ -46,11 +53,47 @@ func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, p := range states {
-		if !isUnfinished(p) && p.State != spool.ProcessingOutputPending {
-			delete(o.keys, spool.BareKey(keys[i]))
-			delete(o.returned, spool.BareKey(keys[i]))
+		if isUnfinished(p) || p.State == spool.ProcessingOutputPending {
+			continue
+		}
+		key := spool.BareKey(keys[i])
+		isNewFailure := p.State == spool.ProcessingFailed && o.keys[key] != "" // a sender keeps asking for a failed job
+		if p.State.Final() || isNewFailure {
+			o.tellLocked(key)
+		}
+		delete(o.keys, key)
+		delete(o.returned, key)
+	}
+}
+
+func (o *openOutcomes) tellLocked(key string) {
+	id, err := spool.ParseID(key)
+	if err != nil { // no other sender repeats a job
+		return
+	}
+	if o.told == nil || len(o.told) >= maxOpenOutcomes {
+		o.told = map[spool.SpoolID]time.Time{}
+	}
+	o.told[id.Spool] = time.Now()
+}
+
+// released records that the outboxes of the keys have received all outcomes.
+func (o *openOutcomes) released(keys []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, key := range keys {
+		if id, err := spool.ParseID(spool.BareKey(key)); err == nil {
+			delete(o.told, id.Spool)
 		}
 	}
+}
+
+// countUnreleased counts the outboxes that may not have received an outcome.
+func (o *openOutcomes) countUnreleased() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	maps.DeleteFunc(o.told, func(_ spool.SpoolID, at time.Time) bool { return time.Since(at) >= ReportTime })
+	return len(o.told)
 }
 
 func isUnfinished(p spool.Processing) bool {
@@ -110,6 +153,8 @@ type Jobs struct {
 	Unreported int // have ended, and their senders have not asked yet
 	Withdrawn  int // their senders are taking them back
 	Returned   int // their senders could not take them back, so this may be their only intact copy
+	// Unreleased counts outboxes, not files. Each was told an outcome within ReportTime, and has not confirmed it.
+	Unreleased int
 }
 
 // Jobs counts the files of the inboxes with the option worker. It reads the disks.
@@ -128,6 +173,9 @@ func (in *Inboxes) Jobs() (total Jobs, _ error) {
 		total.Unreported += jobs.Unreported
 		total.Withdrawn += jobs.Withdrawn
 		total.Returned += jobs.Returned
+		if r.cache != nil { // last, so that an outcome that is told meanwhile is not missed
+			total.Unreleased += r.outcomes.countUnreleased()
+		}
 	}
 	return total, nil
 }

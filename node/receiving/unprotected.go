@@ -115,15 +115,29 @@ func (r *retentionObserver) asked(keys []string) {
 	}
 }
 
-// settled records the watermarks of an outbox.
-func (r *retentionObserver) settled(id spool.SpoolID, watermarks []spool.Watermark) {
+// settled records the watermarks of an outbox. It reports whether they reveal that the outbox retains nothing.
+func (r *retentionObserver) settled(id spool.SpoolID, watermarks []spool.Watermark) (isNews bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, m := range watermarks {
 		if e := r.epochs[outboxEpoch{id, m.Epoch}]; e != nil && e.behavior == undetermined && m.Seq >= e.firstSeq {
 			e.behavior = settlesUnasked
+			isNews = true
 		}
 	}
+	return isNews
+}
+
+// mayBeRetained reports whether a file is from an outbox that is not known to retain nothing.
+func (r *retentionObserver) mayBeRetained(key string) bool {
+	id, err := spool.ParseID(spool.BareKey(key))
+	if err != nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.epochs[outboxEpoch{id.Spool, id.Epoch}]
+	return e == nil || e.behavior != settlesUnasked
 }
 
 // unprotected returns the files that are known to be unprotected.

@@ -57,6 +57,16 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		return spool.WorkerReport{}, errInboxStalled
 	}
 	w.role.retention.asked(keys)
+	if action == spool.WorkerRemove && w.role.cache != nil {
+		err := w.role.abandoner.abandon(keys, func() error {
+			_, err := w.role.inbox.Load().Act(spool.WorkerRemove, keys, false)
+			return err
+		})
+		if err != nil {
+			return spool.WorkerReport{}, err
+		}
+		action = spool.WorkerInspect
+	}
 	return unlessStalled(&w.role.monitor, func() (report spool.WorkerReport, err error) {
 		box := w.role.inbox.Load()
 		count, err := w.count(box)
@@ -77,6 +87,7 @@ func (w *worker) Act(action spool.WorkerAction, keys []string) (spool.WorkerRepo
 		}
 		if w.role.cache != nil {
 			report.Load.Tries = w.role.cache.Tries()
+			report.Load.Asking = w.role.cache.Asking()
 		}
 		return report, err
 	})

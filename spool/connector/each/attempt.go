@@ -25,6 +25,7 @@ const (
 	DeadLettered Outcome = "set-aside" // the file is a dead letter
 	PutBack      Outcome = "put-back"  // the runner is stopping; the attempt does not count
 	Gone         Outcome = "gone"      // the command failed and its input no longer exists
+	Abandoned    Outcome = "abandoned" // the sender has had the input deleted; only with Config.Cache
 )
 
 // Result describes a finished attempt.
@@ -136,7 +137,8 @@ func (r *runner) attempt(in *input) Result {
 	// A supervisor that stops the service signals the command and the runner at the same time. If a
 	// signal ended the command, wait briefly for the runner's own signal, so that the attempt does
 	// not count.
-	if end.code < 0 || end.code > 128 { // a shell reports signal n as 128+n
+	isSignalled := end.code < 0 || end.code > 128 // a shell reports signal n as 128+n
+	if isSignalled && !in.isAbandoned() {
 		await.Sleep(r.ctx, r.cfg.seams.exitTimeout/10)
 	}
 	if v != verdictDone && v != verdictRejected && r.ctx.Err() != nil {
@@ -170,10 +172,14 @@ func (r *runner) explainFailure(cause error, lastLine string, log *command.Log) 
 // returns false if the input is still there, and the next start then recovers the work directory.
 func (r *runner) settle(in *input, v verdict, end commandResult, log *command.Log, res *Result) bool {
 	var hasLeft bool
-	if v == verdictDone {
+	switch {
+	case v == verdictDone:
 		res.Outcome = Done
 		hasLeft = r.removeDoneInput(in)
-	} else {
+	case in.isAbandoned():
+		res.Outcome = Abandoned
+		hasLeft = r.retryUntilDone(func() error { return r.store.removeAbandoned(in) })
+	default:
 		hasLeft = r.moveFailedInput(in, v, end, log, res)
 	}
 	if !hasLeft {
@@ -217,6 +223,7 @@ func (r *runner) moveFailedInput(in *input, v verdict, end commandResult, log *c
 	}
 	cause := res.Why // chooseMove may reword it
 	move := r.chooseMove(in, v, end, log, res)
+	in.recordRun(v, end, log, *res)
 	in.closeOriginal()
 	if !r.moveInput(in, move, res) {
 		return false

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
 )
 
@@ -30,6 +31,10 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	}
 	wasInputEmpty := in.output != nil && in.isEmpty() // the command may change its input
 	end := r.runWith(in, log)
+	if in.isAbandoned() { // a terminated command may exit with 0
+		end.err = cache.ErrAbandoned
+		return verdictFailed, end
+	}
 	if v := classify(end); v != verdictDone || in.output == nil {
 		return v, end
 	}

@@ -263,6 +263,7 @@ func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err 
 	}
 	if state == outputLeft {
 		c.isLossReported = false
+		c.store.recordDone(f.id)
 		return true, disk.RemoveIfExists(c.store.notes, string(f.id))
 	}
 	if n.kind == noteLost {

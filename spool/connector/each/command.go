@@ -47,7 +47,7 @@ func (end commandResult) withWriteError(err error) commandResult {
 	return commandResult{ran: end.ran, outputFailed: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
 }
 
-// run runs the command for a file until it exits, times out or r.kill ends. results may be nil.
+// run runs the command for a file until it exits, times out or in.kill ends. results may be nil.
 func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) commandResult {
 	a := command.Attempt{
 		Line:          r.cfg.line(),
@@ -68,7 +68,7 @@ func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) comm
 	if r.cfg.RunCommand != nil {
 		runCommand = r.cfg.RunCommand
 	}
-	exit := runCommand(r.kill, a)
+	exit := runCommand(in.kill, a)
 	if exit.Ran && exit.Err != nil {
 		in.restoreTag()
 	}

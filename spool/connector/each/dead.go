@@ -73,7 +73,7 @@ const (
 // which removeOrphanedAttachments removes.
 func (s *store) makeDeadLetter(in *input, why Why, printed string) error {
 	why.At = time.Now().UTC()
-	why.Output = strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
+	why.Output = endOfOutput(printed)
 	if err := s.writeNoteOf(in, note{kind: noteFailed, detail: why.Code}); err != nil {
 		return err
 	}
@@ -97,6 +97,11 @@ func (s *store) makeDeadLetter(in *input, why Why, printed string) error {
 		in.deadID = id
 		return s.dead.Sync()
 	}
+}
+
+// endOfOutput returns Why.Output for what a command has printed.
+func endOfOutput(printed string) string {
+	return strings.ToValidUTF8(printed[max(0, len(printed)-maxOutputBytes):], "?")
 }
 
 // writeWhy durably writes the reason file of a dead letter.

@@ -50,7 +50,7 @@ func (s *Streak) record(res Result) (isUrgent bool) {
 	}
 	isFirst := !res.arrived.IsZero()
 	counts := isFirst || res.isTempFailure
-	if res.Outcome == PutBack || !counts {
+	if res.Outcome == PutBack || res.Outcome == Abandoned || !counts {
 		return false
 	}
 	s.Files++

@@ -20,6 +20,9 @@ func (r *runner) startAttempts() {
 		if r.running >= r.maxRunning() {
 			return
 		}
+		if r.cfg.Cache != nil && r.cfg.Cache.IsReserved() {
+			return
+		}
 		if r.waitsForLogin() {
 			return
 		}
@@ -48,8 +51,9 @@ func (r *runner) startAttempts() {
 			return
 		}
 		r.tally.begin(in)
+		r.claimJob(in)
 		r.running++
-		go func() { r.results <- r.attempt(in) }() // drain waits for it
+		go func() { r.results <- r.attemptJob(in) }() // drain waits for it
 	}
 }
 

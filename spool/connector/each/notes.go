@@ -129,6 +129,7 @@ func (s *store) replaceNoteOf(in *input) error {
 	if in.successNote.hasOutput() {
 		return writeNote(s.notes, name, in.successNote)
 	}
+	s.recordDone(in.trackingID())
 	err := s.notes.Remove(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

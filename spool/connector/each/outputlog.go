@@ -18,7 +18,8 @@ import (
 
 const (
 	outputLogFile    = "outputs"
-	oldOutputLogFile = outputLogFile + ".old"
+	oldOutputLogFile = outputLogFile + oldLogSuffix
+	oldLogSuffix     = ".old"
 	outputLogVersion = 1
 	// maxOutputLogBytes is the size at which the log replaces its predecessor.
 	maxOutputLogBytes = 8 << 20
@@ -135,17 +136,8 @@ func (l *outputLog) add(journal disk.Dir, p Publication) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var line []byte
-	if l.file == nil || l.size >= maxOutputLogBytes {
-		if err := l.openLocked(journal); err != nil {
-			return err
-		}
-		line = []byte{'\n'} // ends a line that a crash has torn
-	}
-	n, err := l.file.Write(connector.AppendLine(line, string(text)))
-	l.size += int64(n)
-	if err != nil {
-		return errors.Join(err, l.closeLocked())
+	if err := l.appendLocked(journal, outputLogFile, maxOutputLogBytes, connector.AppendLine(nil, string(text))); err != nil {
+		return err
 	}
 	if p.IsPlan && len(p.LeftOut) > 0 {
 		syncErr := l.file.Sync()
@@ -154,19 +146,35 @@ func (l *outputLog) add(journal disk.Dir, p Publication) error {
 	return nil
 }
 
+// appendLocked appends a line to the log with a name, which replaces its predecessor at maxBytes.
+func (l *outputLog) appendLocked(journal disk.Dir, name string, maxBytes int64, line []byte) error {
+	if l.file == nil || l.size >= maxBytes {
+		if err := l.openLocked(journal, name, maxBytes); err != nil {
+			return err
+		}
+		line = append([]byte{'\n'}, line...) // ends a line that a crash has torn
+	}
+	n, err := l.file.Write(line)
+	l.size += int64(n)
+	if err != nil {
+		return errors.Join(err, l.closeLocked())
+	}
+	return nil
+}
+
 // openLocked opens the log for appending, and first replaces it if it is full.
-func (l *outputLog) openLocked(journal disk.Dir) error {
+func (l *outputLog) openLocked(journal disk.Dir, name string, maxBytes int64) error {
 	if err := l.closeLocked(); err != nil {
 		return err
 	}
-	if st, err := journal.Stat(outputLogFile); err == nil && st.Size >= maxOutputLogBytes {
-		if err := journal.Rename(outputLogFile, journal, oldOutputLogFile); err != nil {
+	if st, err := journal.Stat(name); err == nil && st.Size >= maxBytes {
+		if err := journal.Rename(name, journal, name+oldLogSuffix); err != nil {
 			return err
 		}
 	}
-	f, err := journal.Append(outputLogFile)
+	f, err := journal.Append(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		f, err = journal.Create(outputLogFile, 0o644)
+		f, err = journal.Create(name, 0o644)
 	}
 	if err != nil {
 		return err

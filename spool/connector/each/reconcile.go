@@ -201,6 +201,12 @@ func (c *reconciliation) resolveOrphans() (discarded int, err error) {
 		if n, err := readNote(c.store.notes, name); err != nil || n != c.notes[name] { // `dead rm` has changed it
 			continue
 		}
+		if c.store.cache != nil { // the job's sender delivers it again
+			if err := disk.RemoveIfExists(c.store.notes, name); err != nil {
+				return discarded, err
+			}
+			continue
+		}
 		discarded++
 		if err := writeNote(c.store.notes, name, note{kind: noteDiscarded}); err != nil {
 			return discarded, err

@@ -138,6 +138,14 @@ func (r *runner) moveInterruptedInput(in *input) error {
 		r.reportError(fmt.Errorf("%q is a dead letter: %s", in.path, why.Reason))
 		return nil
 	}
+	if jobs := r.cfg.Cache; jobs != nil && in.trackingID() != "" {
+		if !in.hasSavedTag { // the job was waiting for its turn
+			return r.store.putBack(in)
+		}
+		if in.try > 1 { // the job must not use up the attempts of others
+			jobs.Suspect(in.trackingID())
+		}
+	}
 	if in.try >= r.cfg.Tries {
 		return r.store.makeDeadLetter(in, Why{Code: "crash", Reason: cause, Tries: in.try}, "")
 	}

@@ -154,6 +154,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	if err != nil {
 		return nil, err
 	}
+	s.cache = cfg.Cache
 	r := &runner{
 		cfg:       cfg,
 		ctx:       ctx,
@@ -226,6 +227,7 @@ func (r *runner) loadJournal() (err error) {
 	if err := r.recover(); err != nil {
 		return err
 	}
+	r.loadDone()
 	if err := r.openRetryStatus(); err != nil {
 		return err
 	}
@@ -347,7 +349,7 @@ func (r *runner) record(res Result) {
 	}
 	suspect := r.recordAttempt(res)
 	switch {
-	case res.Outcome == PutBack, r.login != nil: // an upload on an open connection does not end the wait for a login
+	case res.Outcome == PutBack, res.Outcome == Abandoned, r.login != nil: // an upload on an open connection does not end the wait for a login
 	case res.isRejectedLogin():
 		r.beginLoginWait(res)
 	case res.blockErr != nil:

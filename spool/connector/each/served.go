@@ -138,6 +138,10 @@ func (t *tallyWriter) record(res Result) {
 	if res.Outcome == PutBack {
 		return
 	}
+	if res.Outcome == Abandoned {
+		t.forget(res.Name)
+		return
+	}
 	t.tally.LastFailed = res.Outcome != Done
 	if res.Outcome == Done {
 		t.tally.Finished++

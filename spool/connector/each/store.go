@@ -1,6 +1,7 @@
 package each
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
@@ -59,6 +61,8 @@ type store struct {
 	sent    sentRecords
 
 	outputLog outputLog
+	doneLog   outputLog
+	cache     *cache.Jobs // see Config.Cache
 	fullDisk  fullDiskEvents
 	// uploadsOnly is set if no command runs, so that most inputs need no work directory.
 	uploadsOnly bool
@@ -88,6 +92,8 @@ type input struct {
 	arrived    time.Time       // when the file arrived in the inbox; zero for a retry
 	regularDir backoffDir      // the backoff that an early attempt has interrupted; otherwise zero
 	task       *connector.Task // receives the progress of the attempt; nil outside it
+	run        *cache.Run      // nil without Config.Cache
+	kill       context.Context // ends when the command must be terminated
 	output     *output         // set by begin; nil without Config.Out
 	deadID     spool.ID        // set by makeDeadLetter
 
@@ -249,7 +255,7 @@ func (s *store) close() error {
 	for _, d := range s.tries {
 		dirs = append(dirs, d)
 	}
-	errs := []error{s.sent.close(), s.outputLog.close(), s.later.closeOpen()}
+	errs := []error{s.sent.close(), s.outputLog.close(), s.doneLog.close(), s.later.closeOpen()}
 	for _, d := range dirs {
 		if d != nil {
 			errs = append(errs, d.Close())

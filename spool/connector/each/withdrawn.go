@@ -76,6 +76,16 @@ func ForgetRetries(inbox disk.Dir, ids []spool.TrackingID) (err error) {
 	return notes.Sync()
 }
 
+// ForgetJobs is like ForgetRetries for abandoned jobs. The runner deletes any input that such a job still has.
+func ForgetJobs(inbox string, ids []spool.TrackingID) (err error) {
+	d, err := DeadLetters{Inbox: inbox}.open()
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	defer func() { err = errors.Join(err, d.close()) }()
+	return ForgetRetries(d.root, ids)
+}
+
 // forgetWithdrawn ends the reports on the failed files that have left the journal. It lists later/ only if a note may have
 // been removed since the last call.
 func (r *runner) forgetWithdrawn() {

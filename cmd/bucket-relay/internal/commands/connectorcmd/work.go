@@ -194,6 +194,8 @@ func jobText(r each.Result) string {
 		return text
 	case each.DeadLettered:
 		return fmt.Sprintf("%s: %s; the job has failed, see 'bucket-relay dead ls --workers' on its sender", name, console.Printable(r.Why))
+	case each.Abandoned:
+		return name + ": deleted, because its sender has taken the job back"
 	case each.PutBack:
 		return name + ": interrupted; the job moves to another worker"
 	}
