@@ -116,6 +116,10 @@
 // 503 "at-limit". With "Relay-Await: <[spool.Load.Fingerprint]>", it holds a request to /inspect until its load differs,
 // for up to 25 s.
 //
+// The inbox of `bucket-relay work` then appends ", tries=10, asking=1". Its held request also ends when asking rises, and
+// after 1 s while asking is positive. Its /remove and /discard delete a job in any state. They respond 503 while the job's
+// command has not ended.
+//
 // # Jobs
 //
 // A collector that acknowledges processed files accepts a query for up to 128 files at /explain, /retry, /discard and
@@ -128,6 +132,12 @@
 //
 // A state may also be 8, or 9 running. The age is in milliseconds, and only state 3 has a failure. Its cause and its
 // output have up to 1000 bytes each.
+//
+// A worker that states tries also accepts /progress, /isolate and /release. The response to /progress has another form:
+//
+//	progress = 1*(state:byte age:uvarint interrupted:uvarint retry:uvarint failure) checksum:8 bytes
+//
+// retry is 0 unless the job awaits a retry, and then 1 more than the milliseconds until that is due.
 //
 // # Taking over
 //

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,9 +20,12 @@ type failedJobs struct{}
 func (failedJobs) Act(_ context.Context, _ spool.WorkerAction, keys []string, _ spool.Sender) (jobs []spool.Job, _ error) {
 	for _, key := range keys {
 		jobs = append(jobs, spool.Job{
-			Processing: spool.Processing{State: spool.ProcessingFailed, Reason: strings.Repeat("r", 500)},
-			Age:        time.Hour,
-			Failure:    spool.Failure{Code: strings.Repeat("c", 500), Attempts: 3, Cause: key + strings.Repeat("x", 5000), Output: strings.Repeat("x", 5000) + key},
+			Processing:  spool.Processing{State: spool.ProcessingFailed, Reason: strings.Repeat("r", 500)},
+			Age:         time.Hour,
+			Interrupted: maxStated,
+			AwaitsRetry: true,
+			RetryIn:     math.MaxInt64,
+			Failure:     spool.Failure{Code: strings.Repeat("c", 500), Attempts: 3, Cause: key + strings.Repeat("x", 5000), Output: strings.Repeat("x", 5000) + key},
 		})
 	}
 	return jobs, nil
@@ -35,15 +39,17 @@ func TestLargestJobsFitIntoAResponse(t *testing.T) {
 		for seq := uint64(spool.MaxJobs); seq > 0; seq-- {
 			keys = append(keys, spool.ID{Spool: spool.SpoolID{1}, Epoch: 1, Seq: seq}.String())
 		}
-		report, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.JobExplain, keys)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, job := range report.Jobs {
-			f := job.Failure
-			hasEnds := strings.HasPrefix(f.Cause, keys[i]+"x") && strings.HasSuffix(f.Output, keys[i])
-			if !hasEnds || len(f.Cause+f.Output) != 2*maxFailureBytes || job.Age != time.Hour || f.Attempts != 3 {
-				t.Fatalf("job %d: %+v", i, job)
+		for _, action := range []spool.WorkerAction{spool.JobExplain, spool.JobProgress} {
+			report, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", action, keys)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, job := range report.Jobs {
+				f := job.Failure
+				hasEnds := strings.HasPrefix(f.Cause, keys[i]+"x") && strings.HasSuffix(f.Output, keys[i])
+				if !hasEnds || len(f.Cause+f.Output) != 2*maxFailureBytes || job.Age != time.Hour || f.Attempts != 3 {
+					t.Fatalf("job %d: %+v", i, job)
+				}
 			}
 		}
 	})
@@ -86,8 +92,39 @@ func FuzzDecodeJobs(f *testing.F) {
 		if err == nil && (jobs[0].State == "" || strings.ContainsFunc(jobs[0].Reason, notPrintable)) {
 			t.Errorf("accepted %+v", jobs)
 		}
+		jobs, err = decodeJobs(spool.JobProgress, nil, slices.Concat(records, checksumOf(nil, records)), 1)
+		if err == nil && (jobs[0].State == "" || jobs[0].RetryIn < 0) {
+			t.Errorf("accepted the progress %+v", jobs)
+		}
 		if _, err := decodeJobs(spool.JobExplain, []byte("other"), slices.Concat(records, checksumOf(nil, records)), 1); err == nil {
 			t.Error("accepted the response to another query")
 		}
 	})
+}
+
+func TestProgressHasTheRunsOfEveryJob(t *testing.T) {
+	in := func(state spool.ProcessingState) spool.Processing { return spool.Processing{State: state} }
+	jobs := []spool.Job{
+		{Processing: in(spool.ProcessingUnknown)},
+		{Processing: in(spool.ProcessingRunning), Interrupted: 2},
+		{Processing: in(spool.ProcessingPending), AwaitsRetry: true},
+		{
+			Processing:  in(spool.ProcessingPending),
+			AwaitsRetry: true,
+			RetryIn:     time.Millisecond,
+			Failure:     spool.Failure{Code: "x", Attempts: 3, Cause: "c", Output: "o"},
+		},
+	}
+	const want = "\x01\x00\x00\x00\x00\x00\x00\x00\x00" + "\x09\x00\x02\x00\x00\x00\x00\x00\x00" +
+		"\x02\x00\x00\x01\x00\x00\x00\x00\x00" + "\x02\x00\x00\x02\x00\x01x\x03\x01c\x01o"
+	body := encodeJobs(spool.JobProgress, nil, jobs)
+	if got := string(body[:len(body)-checksumBytes]); got != want {
+		t.Errorf("encoded as %q", got)
+	}
+	if got, err := decodeJobs(spool.JobProgress, nil, body, len(jobs)); err != nil || !slices.Equal(got, jobs) {
+		t.Errorf("decoded as %+v, %v", got, err)
+	}
+	if _, err := decodeJobs(spool.JobExplain, nil, body, len(jobs)); err == nil {
+		t.Error("accepted as the response to another action")
+	}
 }

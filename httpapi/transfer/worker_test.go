@@ -78,3 +78,53 @@ func TestBrokenWorkerIsStillAWorker(t *testing.T) {
 		wantProblem(t, status, body, 400, "bad-body")
 	})
 }
+
+func TestLoadHeaderOfACache(t *testing.T) {
+	load := spool.Load{State: spool.ConsumerWorking, Limit: 8, Receiving: 1, Tries: 10, Asking: 2}
+	const text = "unread=0, running=0, finished=0, stopped=0, state=working, limit=8, receiving=1, tries=10, asking=2"
+	if got := formatLoad(load); got != text {
+		t.Errorf("got %q", got)
+	}
+	parse := func(text string) *spool.Load {
+		return loadOf(&http.Response{Header: http.Header{headerWorker: {text}}})
+	}
+	if got := parse(text + ", later=1"); got == nil || *got != load {
+		t.Errorf("got %+v", got)
+	}
+	if got := parse(strings.Replace(text, "=2", "=-2", 1)); got != nil {
+		t.Errorf("with a negative count: got %+v", got)
+	}
+}
+
+// askingWorker has a job that asks from a given time on.
+type askingWorker struct{ from time.Time }
+
+func (w askingWorker) Load() (spool.Load, bool) {
+	load := spool.Load{State: spool.ConsumerWorking, Limit: 2, Tries: 1}
+	if !time.Now().Before(w.from) {
+		load.Asking = 1
+	}
+	return load, true
+}
+
+func (w askingWorker) Act(spool.WorkerAction, []string) (spool.WorkerReport, error) {
+	load, _ := w.Load()
+	return spool.WorkerReport{Load: load}, nil
+}
+
+func TestAskingJobEndsAHeldPoll(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := askingWorker{from: time.Now().Add(maxAskingHold / 4)}
+		s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.cfg.Worker = w })
+		load, _ := w.Load()
+		client := newTestClient(t)
+		for _, want := range []time.Duration{maxAskingHold / 4, maxAskingHold} { // the second poll begins while the job asks
+			began := time.Now()
+			report, err := client.Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.WorkerAwait, []string{load.Fingerprint()})
+			if took := time.Since(began); err != nil || report.Load.Asking != 1 || took < want*9/10 || took > 2*want {
+				t.Errorf("after %s: %+v, %v; want %s", took, report.Load, err, want)
+			}
+		}
+	})
+}
