@@ -181,7 +181,11 @@ func TestCancelledJobGetsNoRetry(t *testing.T) {
 	for name, interrupt := range map[string]func(*pool){
 		"it fails":            func(*pool) {},
 		"the sender restarts": func(p *pool) { p.senders[0].restart() },
-		"the worker is lost":  func(p *pool) { p.workers[0].kill() },
+		"the worker leaves while the sender is down": func(p *pool) {
+			p.workers[0].kill()
+			p.editTable(p.workers[0].tableLine(), "")
+		},
+		"the worker is lost": func(p *pool) { p.workers[0].kill() },
 	} {
 		simnet.Run(t, name, func(t *testing.T) {
 			p := newLimitedPool(t, "auto", 1, -time.Minute, time.Second)

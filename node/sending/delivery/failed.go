@@ -115,6 +115,7 @@ func (ff *FailedFiles) change(ctx context.Context, match func(FailedFile) bool, 
 	}
 	defer leave()
 	return forEachCollector(ff.selectJobs(), func(at *jobsAt) (firstErr error) {
+		defer at.collector.followUps.store()
 		changed := 0
 		for _, b := range at.batches {
 			n, err := ff.changeBatch(ctx, at, b, match, apply)

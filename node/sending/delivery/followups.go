@@ -1,11 +1,9 @@
 package delivery
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
@@ -26,12 +24,12 @@ type followUps struct {
 	wake  chan struct{} // capacity 1: the collector may respond now
 
 	sending longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
-	storing longlock.Mutex // held while the stored deletions are read or written; guards stored
-	stored  []byte
+	storing longlock.Mutex // held while the stored deletions are read or written
 
 	mu        sync.Mutex                      // guards the fields below; acquired after worker.mu
 	pending   map[spool.ID]spool.WorkerAction // by the ids under which the collector knows the files
 	isLoaded  bool                            // pending has the stored deletions
+	isChanged bool                            // pending may differ from the stored deletions
 	isLooping bool
 }
 
@@ -51,7 +49,8 @@ func (fu *followUps) isPending() bool {
 }
 
 func (fu *followUps) isPendingLocked() bool {
-	return len(fu.pending) > 0 || (!fu.isLoaded && fu.env.outbox.HasDeletions(fu.queue.name))
+	fu.isLoaded = fu.isLoaded || !fu.env.outbox.HasDeletions(fu.queue.name)
+	return len(fu.pending) > 0 || !fu.isLoaded
 }
 
 // add schedules an action for files. It never waits for the disk.
@@ -63,6 +62,7 @@ func (fu *followUps) add(action spool.WorkerAction, ids []spool.ID) {
 	}
 	for _, id := range ids {
 		fu.pending[id] = action
+		fu.isChanged = true
 	}
 	fu.startLocked()
 }
@@ -95,6 +95,7 @@ func (fu *followUps) keepOffered(r *request) {
 	for _, f := range r.Files {
 		if id := r.idOf(f); fu.pending[id] != "" {
 			fu.pending[id] = spool.WorkerRestore
+			fu.isChanged = true
 		}
 	}
 }
@@ -195,6 +196,7 @@ func (fu *followUps) end(action spool.WorkerAction, ids []spool.ID) {
 	for _, id := range ids {
 		if fu.pending[id] == action {
 			delete(fu.pending, id)
+			fu.isChanged = true
 		}
 	}
 	if len(fu.pending) == 0 {
@@ -214,11 +216,11 @@ func (fu *followUps) load() {
 	if err = cmp.Or(err, decodeRecord(text, &stored)); err != nil {
 		fu.env.cfg.Logger.Warn("cannot read which jobs a worker must delete, so they may run again", "queue", fu.queue.name, "err", err)
 	}
-	fu.stored = text
 
 	fu.mu.Lock()
 	defer fu.mu.Unlock()
 	fu.isLoaded = true
+	fu.isChanged = true
 	all := map[spool.ID]spool.WorkerAction{}
 	for _, action := range []spool.WorkerAction{spool.WorkerRemove, spool.JobDiscard} {
 		for _, key := range stored.Keys[action] {
@@ -237,39 +239,47 @@ func (fu *followUps) hasLoaded() bool {
 	return fu.isLoaded
 }
 
+func (fu *followUps) hasChanged() bool {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	return fu.isChanged
+}
+
 // store makes the pending deletions durable, if they have changed.
 func (fu *followUps) store() {
+	if !fu.hasChanged() {
+		return
+	}
 	fu.load()
 	fu.storing.Lock()
 	defer fu.storing.Unlock()
-	text := fu.encode()
-	if bytes.Equal(text, fu.stored) {
+	text, isChanged := fu.takeChange()
+	if !isChanged {
 		return
 	}
-	fu.stored = text // also after a failure, which is then logged once
 	if err := fu.env.outbox.RecordDeletions(fu.queue.name, text); err != nil && !fu.env.stopped(err) {
 		fu.env.cfg.Logger.Warn("cannot record which jobs a worker must delete, so they may run again", "queue", fu.queue.name, "err", err)
 	}
 }
 
-// encode returns the pending deletions, or nil if there are none.
-func (fu *followUps) encode() []byte {
+// takeChange returns the pending deletions if they may have changed since the last call. text is nil if there are none.
+func (fu *followUps) takeChange() (text []byte, isChanged bool) {
 	fu.mu.Lock()
 	defer fu.mu.Unlock()
+	if !fu.isChanged {
+		return nil, false
+	}
+	fu.isChanged = false
 	stored := storedDeletions{Version: deletionsVersion, Keys: map[spool.WorkerAction][]string{}}
 	for id, action := range fu.pending {
 		if action != spool.WorkerRestore {
 			stored.Keys[action] = append(stored.Keys[action], id.String())
 		}
 	}
-	if len(stored.Keys) == 0 {
-		return nil
+	if len(stored.Keys) > 0 {
+		text, _ = json.Marshal(stored) // strings always encode
 	}
-	for _, keys := range stored.Keys {
-		slices.Sort(keys)
-	}
-	text, _ := json.Marshal(stored) // strings always encode
-	return text
+	return text, true
 }
 
 func keysOf(ids []spool.ID) []string {

@@ -137,11 +137,11 @@ func (at *jobsAt) discard(ctx context.Context, ids []spool.ID) []spool.Job {
 }
 
 // actOrDefer is act for an action that deletes files. A collector that does not respond deletes them when it returns.
+// The caller should then store its follow-ups.
 func (at *jobsAt) actOrDefer(ctx context.Context, action spool.WorkerAction, ids []spool.ID) []spool.Job {
 	jobs := at.act(ctx, action, ids)
 	if len(jobs) < len(ids) && !at.isOlder() {
 		at.collector.followUps.add(spool.JobDiscard, ids)
-		at.collector.followUps.store()
 	}
 	return jobs
 }

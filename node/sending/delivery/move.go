@@ -292,10 +292,10 @@ func (m *move) finish() {
 	if m.taker != nil {
 		m.taker.addIncoming(-len(m.files))
 	}
-	if m.from.State == balance.Lost {
-		m.donor.queue.followUps.store()
-	} else {
+	if m.from.State != balance.Lost {
 		m.donor.queue.followUps.flush()
+	} else if m.from.IsLimited() { // another worker may have so many files that only the loop should store them
+		m.donor.queue.followUps.store()
 	}
 }
 

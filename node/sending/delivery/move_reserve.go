@@ -53,7 +53,7 @@ type rechecks struct {
 // recheckBegun lets a move ask for the begun files again, if that is due. A file at a donor that does not work normally may
 // have returned to the inbox, or may await a retry by now.
 func (h *holder) recheckBegun(plan movePlan, now time.Time) {
-	if plan.fault() == "" || now.Before(h.rechecks.at) || h.moving > 0 {
+	if plan.taker == nil || plan.fault() == "" || now.Before(h.rechecks.at) || h.moving > 0 {
 		return
 	}
 	policy := retry.AwaitMetered

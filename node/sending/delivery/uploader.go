@@ -95,6 +95,9 @@ func (u *Uploader) Close(ctx context.Context) error {
 	u.mu.Lock()
 	queues := slices.Collect(maps.Values(u.queues))
 	u.mu.Unlock()
+	for _, q := range queues {
+		q.followUps.store()
+	}
 	sendFinalWatermarks(ctx, queues)
 	return nil
 }

@@ -134,6 +134,7 @@ func (w *withdrawer) drop(ctx context.Context) error {
 		}
 	}
 	for _, at := range asked {
+		at.collector.followUps.store()
 		w.noteFailure(at)
 	}
 	return nil
@@ -159,6 +160,7 @@ func (w *withdrawer) withdrawRetained(ctx context.Context) error {
 		return true
 	})
 	return forEachCollector(all, func(at *jobsAt) error {
+		defer at.collector.followUps.store()
 		defer w.noteFailure(at)
 		for _, b := range at.batches {
 			if err := ctx.Err(); err != nil {
