@@ -80,6 +80,7 @@ type Config struct {
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
 	RetainingHere func() map[fsm.CollectorID]bool
 	// Jobs and AwaitSend are set only for the command work. AwaitSend returns nil once the results of a job may be sent.
+	// If they may be sent already, it does so even with a context that has ended.
 	Jobs      Jobs
 	AwaitSend func(context.Context, spool.TrackingID) error
 }

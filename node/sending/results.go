@@ -60,7 +60,7 @@ func newResults(o *Outboxes) *Results {
 	return &Results{
 		outboxes: o,
 		jobs:     o.node.Jobs,
-		gate:     resultGate{life: o.life, jobs: o.node.Jobs, awaitSend: o.node.AwaitSend, pending: map[spool.TrackingID]*verdict{}},
+		gate:     resultGate{life: o.life, jobs: o.node.Jobs, awaitSend: o.node.AwaitSend, isAsking: map[spool.TrackingID]bool{}},
 		log:      o.node.Logger.With("component", "uploader"),
 		kept:     map[spool.TrackingID]bool{},
 	}
@@ -122,11 +122,11 @@ func (rs *Results) Loop(ctx context.Context) {
 // check fails the jobs of failed results, counts the held jobs, and drops the results that are not needed.
 func (rs *Results) check(ctx context.Context, r *role) error {
 	st := r.outbox.Stats()
-	hasFailedRetained := st.Retained > 0 && slices.ContainsFunc(r.uploader.Status(), hasFailedFiles)
-	if st.Unclaimed+st.Claimed+st.Dead+len(st.Rejected) == 0 && !hasFailedRetained {
+	if st.Unclaimed+st.Claimed+st.Retained+st.Dead+len(st.Rejected) == 0 {
 		rs.count(nil)
 		return nil
 	}
+	queues := r.uploader.Status()
 	began := time.Now()
 	unsent, err := r.scanResults(ctx, false)
 	rs.pause = min(maxResultsPause, resultsPauseFactor*time.Since(began))
@@ -134,13 +134,13 @@ func (rs *Results) check(ctx context.Context, r *role) error {
 		return err
 	}
 	failures := rs.failuresOf(unsent)
-	if hasFailedRetained {
+	if slices.ContainsFunc(queues, hasFailedFiles) {
 		if err := rs.addRetainedFailures(ctx, r, failures); err != nil {
 			return err
 		}
 	}
 	failErr := rs.fail(failures)
-	rs.count(r.jobsAtNoInbox(unsent))
+	rs.count(jobsAtNoInbox(unsent, queues))
 
 	suspects := map[spool.TrackingID]bool{}
 	for _, res := range unsent {
@@ -282,18 +282,18 @@ func (r *role) scanResults(ctx context.Context, withRetained bool) ([]outbox.Res
 }
 
 // jobsAtNoInbox returns the jobs of the unsent results, unless a result is shared and one of its collectors has it.
-func (r *role) jobsAtNoInbox(unsent []outbox.Result) map[spool.TrackingID]bool {
+func jobsAtNoInbox(unsent []outbox.Result, queues []delivery.QueueStatus) map[spool.TrackingID]bool {
 	collectors := 0
-	for _, q := range r.uploader.Status() {
+	for _, q := range queues {
 		if q.Routed && q.State != delivery.StateGone && q.State != delivery.StateDraining {
 			collectors++
 		}
 	}
 	jobs := map[spool.TrackingID]bool{}
-	queues := map[outbox.Inode]int{}
+	lacking := map[outbox.Inode]int{} // the collectors that lack a file
 	for _, res := range unsent {
-		queues[res.Inode]++
-		if !res.IsShared || queues[res.Inode] >= collectors {
+		lacking[res.Inode]++
+		if !res.IsShared || lacking[res.Inode] >= collectors {
 			jobs[res.Job] = true
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -150,6 +152,16 @@ func TestJobIsHeldFromItsSecondCheck(t *testing.T) {
 	}
 }
 
+func TestSharedResultIsHeldOnlyWhileEveryCollectorLacksIt(t *testing.T) {
+	t.Parallel()
+	queues := []delivery.QueueStatus{{Routed: true}, {Routed: true}, {Routed: true, State: delivery.StateGone}, {}}
+	atOne := outbox.Result{Inode: outbox.Inode{Name: "a"}, Job: firstJob, IsShared: true}
+	atNone := outbox.Result{Inode: outbox.Inode{Name: "b"}, Job: secondJob, IsShared: true}
+	if jobs := jobsAtNoInbox([]outbox.Result{atOne, atNone, atNone}, queues); len(jobs) != 1 || !jobs[secondJob] {
+		t.Errorf("the held jobs are %v", jobs)
+	}
+}
+
 func TestUnwritableResultFailsItsJobOnlyAfterSomeTrials(t *testing.T) {
 	t.Parallel()
 	f := newResultsFixture(t, nil)
@@ -165,15 +177,19 @@ func TestUnwritableResultFailsItsJobOnlyAfterSomeTrials(t *testing.T) {
 func TestGateWaitsForEachJobOnceAndInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		confirmed := make(chan struct{})
-		waits := 0
+		var hasLease atomic.Bool
+		var waits atomic.Int64
 		jobs := &fakeJobs{ended: map[spool.TrackingID]bool{}}
-		g := resultGate{life: t.Context(), jobs: jobs, pending: map[spool.TrackingID]*verdict{}}
-		g.awaitSend = func(_ context.Context, job spool.TrackingID) error {
-			if job == firstJob {
-				waits++
+		g := resultGate{life: t.Context(), jobs: jobs, isAsking: map[spool.TrackingID]bool{}}
+		g.awaitSend = func(ctx context.Context, job spool.TrackingID) error {
+			if job != firstJob || hasLease.Load() {
+				return nil
+			}
+			if ctx.Err() == nil {
+				waits.Add(1)
 				<-confirmed
 			}
-			return nil
+			return ctx.Err()
 		}
 		for range 3 {
 			if g.allows(firstJob) || !g.allows(secondJob) {
@@ -181,9 +197,10 @@ func TestGateWaitsForEachJobOnceAndInTheBackground(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if waits != 1 {
-			t.Errorf("%d waits for one job", waits)
+		if n := waits.Load(); n != 1 {
+			t.Errorf("%d waits for one job", n)
 		}
+		hasLease.Store(true)
 		close(confirmed)
 		synctest.Wait()
 		if !g.allows(firstJob) {

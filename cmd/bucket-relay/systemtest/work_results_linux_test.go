@@ -43,7 +43,21 @@ func (f *farm) wantFailedBatch(texts ...string) {
 
 func TestFailureInTheThirdPoolIsRetriedAtTheFirstSender(t *testing.T) {
 	t.Parallel()
-	f := newFarm(t)
+	checkChainOfPools(newFarm(t))
+}
+
+func TestFailureInTheThirdPoolIsRetriedAtAReleasedSender(t *testing.T) {
+	tier.Full(t)
+	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
+		f := configureFarm(t)
+		f.hub.bin = rel.binary(t)
+		f.hub.startReady()
+		f.invite()
+		checkChainOfPools(f)
+	})
+}
+
+func checkChainOfPools(f *farm) {
 	const reject = `grep -q bad "$1" && [ ! -e "$0/repaired" ] && { echo cannot decode >&2; exit 65; }; `
 	workers := []*process{
 		f.startPool("third", "done", reject+`cp "$1" "$2.out"`),
@@ -128,4 +142,31 @@ func TestWorkerTakesNoMoreJobsWhileTheirResultsWait(t *testing.T) {
 	f.mustRun("resume", "collector", "results")
 	f.awaitResults(jobs...)
 	worker.stop()
+}
+
+func TestReturningWorkerDropsTheResultOfAJobThatAnotherHasFinished(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	f := newFarm(t)
+	f.hub.awaitListed("results")
+	f.mustRun("clusters", "set", "work", "--failover-after", "2s")
+	f.mustRun("pause", "collector", "results")
+	first := f.startWorker("--", "sh", "-c", `echo outdated > "$0.out"`, "{result}")
+	f.submit("job")
+	first.awaitOutput("job: done")
+	first.kill()
+	f.mustRun("resume", "collector", "results")
+	other := f.startWorker(append([]string{"--dir", f.mkdir("other")}, copyJob...)...)
+	f.awaitResults("job")
+	other.stop()
+
+	returned := f.startWorker(copyJob...)
+	returned.awaitOutput("resuming the directory")
+	f.submit("next")
+	f.awaitResults("next")
+	returned.stop()
+	f.wantOnlyResults("job.out", "next.out")
+	if dirs := f.workerDirs(); len(dirs) > 0 {
+		t.Errorf("the worker has kept %v\n%s", dirs, returned.tail())
+	}
 }
