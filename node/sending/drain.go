@@ -18,6 +18,8 @@ type drain struct {
 	queued    *outbox.Barrier     // nil until found is reached
 	copied    *copydir.Checkpoint // nil without a copied directory
 	leftOut   []httpapi.LeftOut   // each kind as it was first seen after the scan
+	// hasSkipped reports that the drain may have passed files that were never sent.
+	hasSkipped bool
 }
 
 // drainState is the progress of a drain.
@@ -55,6 +57,17 @@ func (d *drain) state() drainState {
 	}
 	s.lost += d.role.outbox.Stats().Discarded - d.discarded
 	return s
+}
+
+// skipFailed stops waiting for the entries that cannot be sent.
+func (d *drain) skipFailed() {
+	if d.queued == nil {
+		d.found.SkipFailed()
+	}
+	if d.copied != nil && !d.hasSkipped {
+		d.role.copying.SkipFailed(d.copied)
+	}
+	d.hasSkipped = true
 }
 
 // keepLeftOut returns the entries that the drain has not awaited. A temporary name stays listed after its rename.

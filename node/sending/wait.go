@@ -203,11 +203,18 @@ func (w *waiter) followRetry(r *role) (isRetried bool) {
 		if hasFailed := d.state().lost > 0; hasFailed || !isRetried {
 			return isRetried
 		}
+	}
+	w.restartDrain(r)
+	return isRetried
+}
+
+// restartDrain follows the files that a role has now.
+func (w *waiter) restartDrain(r *role) {
+	if d := w.drains[r]; d != nil {
 		d.close()
 	}
 	w.drains[r] = r.beginDrain()
 	w.rechecks[r] = &recheck{copying: r.copying}
-	return isRetried
 }
 
 // describeOpen judges a drain by a later status, which shows the dead letters among its files. It returns that status.

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 const (
@@ -16,6 +19,8 @@ const (
 	reasonMaxAge     = "an outbox with max_age learns no outcomes"
 	// maxUnreporting limits the inboxes that a state names.
 	maxUnreporting = 20
+	// heldUpTime is how long isHeldUp must hold. It exceeds the pauses after which a copier checks its waiting files again.
+	heldUpTime = 15 * time.Second
 )
 
 // outcomeWait extends a wait until the files are processed.
@@ -23,10 +28,11 @@ type outcomeWait struct {
 	// isNamed says that the request has named the directories, so each needs an inbox that reports outcomes.
 	isNamed   bool
 	followers map[*role]*delivery.Follower
+	movedAt   map[*role]time.Time // when isHeldUp was last false
 }
 
 func newOutcomeWait(req httpapi.Wait) *outcomeWait {
-	return &outcomeWait{isNamed: len(req.Directories) > 0, followers: map[*role]*delivery.Follower{}}
+	return &outcomeWait{isNamed: len(req.Directories) > 0, followers: map[*role]*delivery.Follower{}, movedAt: map[*role]time.Time{}}
 }
 
 func (ow *outcomeWait) close() {
@@ -41,6 +47,7 @@ func (ow *outcomeWait) describe(w *waiter, v view, out *httpapi.WaitedDirectory)
 	r := v.role
 	if ow.followers[r] == nil {
 		ow.followers[r] = r.uploader.Follow()
+		ow.movedAt[r] = time.Now()
 	}
 	follower, d := ow.followers[r], w.drains[r]
 	hasEnded, hasFailures := hasEnded(follower, d)
@@ -50,7 +57,16 @@ func (ow *outcomeWait) describe(w *waiter, v view, out *httpapi.WaitedDirectory)
 	out.Processing = waitedProcessing(state, w.render)
 
 	isDelivered := out.Outcome == httpapi.WaitDelivered
+	if out.Outcome == httpapi.WaitFailed { // an entry that cannot be sent has ended
+		w.drains[r].skipFailed()
+	}
+	if !isHeldUp(s) {
+		ow.movedAt[r] = time.Now()
+	}
 	switch {
+	case isDelivered && w.drains[r].hasSkipped: // the skipped entries were repaired, so they are jobs again
+		w.restartDrain(r)
+		out.Outcome = httpapi.WaitPending
 	case state.Reporting == delivery.ReportingNone:
 		out.Processing.Unsupported = reasonNoOutcomes
 		if r.cfg.MaxAge > 0 {
@@ -60,6 +76,7 @@ func (ow *outcomeWait) describe(w *waiter, v view, out *httpapi.WaitedDirectory)
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = "a file has failed, and the outbox is ordered, so later files may wait behind it"
 	case out.Outcome == httpapi.WaitFailed && isHalted(s):
+	case out.Outcome == httpapi.WaitFailed && time.Since(ow.movedAt[r]) >= heldUpTime:
 	case !hasEnded:
 		out.Outcome = httpapi.WaitPending
 		out.Reason = ""
@@ -112,6 +129,26 @@ func hasEnded(follower *delivery.Follower, d *drain) (hasEnded, hasFailures bool
 // isHalted reports whether the files that are to go wait for an operator, so that a failed wait cannot end otherwise.
 func isHalted(s Status) bool {
 	return countBlocked(s.Queues) > 0 || (s.Copy != nil && s.Copy.IsEmpty)
+}
+
+// isHeldUp reports whether files have failed, no job is under way, and any other file waits behind the failed ones: in an
+// ordered outbox, as a marker, or for a buffer that is full of dead letters.
+func isHeldUp(s Status) bool {
+	hasJobs := s.Stats.Claimed > 0 || s.Retained.Files > s.Retained.Failed
+	if hasJobs || s.Account.Failed+s.Stats.Dead == 0 {
+		return false
+	}
+	entries := s.Stats.Stats
+	if c := s.Copy; c != nil {
+		isFull := c.Hold == copydir.HeldByBuffer || c.Hold == copydir.HeldByDisk
+		if c.Backlog.Files > 0 && !isFull {
+			return false
+		}
+		entries = c.Stats
+	}
+	var unclaimed Account
+	unclaimed.addEntries(entries)
+	return unclaimed.ToGo <= entries.Waiting[intake.Behind].N
 }
 
 func waitedProcessing(state delivery.Following, render func(message.Text) string) *httpapi.WaitedProcessing {

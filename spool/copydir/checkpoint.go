@@ -3,6 +3,7 @@ package copydir
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -13,7 +14,8 @@ import (
 // out. A file that changes before then is followed in its new version.
 type Checkpoint struct {
 	onClose        func(*Checkpoint)
-	takesUnsettled bool // for every target
+	takesUnsettled bool        // for every target
+	skipsFailed    atomic.Bool // see Copier.SkipFailed
 
 	mu    sync.Mutex // guards state; only Run changes it, and reads it without the mutex
 	state CheckpointState
@@ -26,6 +28,7 @@ type Checkpoint struct {
 	last        ledger.Sum            // the key of the newest awaited version at the last search
 	isCopied    bool                  // all awaited versions are queued or withheld
 	unpaused    uint64                // the versions below this seq have no pause
+	failed      map[ledger.Sum]bool   // the skipped files
 	lostMarkers map[string]bool       // they count in Lost, and are not awaited
 }
 
@@ -79,6 +82,9 @@ func (p *Checkpoint) stop() {
 // update follows the finder and the records. It reports whether the pass has listed the files, and whether the versions
 // that are known so far have just lost their pauses.
 func (p *Checkpoint) update(l *ledger.Ledger) (isScanned, hasEndedPauses bool) {
+	if p.skipsFailed.Load() && !p.isCopied {
+		p.skipFailed()
+	}
 	isScanned, isFound := p.found.State()
 	if isFound && p.head == 0 {
 		p.head = l.Head()
@@ -94,9 +100,17 @@ func (p *Checkpoint) update(l *ledger.Ledger) (isScanned, hasEndedPauses bool) {
 	return isScanned, hasEndedPauses
 }
 
+func (p *Checkpoint) skipFailed() {
+	names := p.found.SkipFailed()
+	p.failed = make(map[ledger.Sum]bool, len(names))
+	for _, name := range names {
+		p.failed[ledger.SumOf(name)] = true
+	}
+}
+
 // awaits reports whether a version must be queued before the checkpoint is reached.
 func (p *Checkpoint) awaits(r ledger.Record) bool {
-	if !r.IsUnqueued() || !r.State().IsPresent() {
+	if !r.IsUnqueued() || !r.State().IsPresent() || p.failed[r.Key] {
 		return false
 	}
 	return p.head == 0 || r.Version < p.head || p.changed[r.Key] == r.Version

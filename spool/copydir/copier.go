@@ -134,6 +134,12 @@ func (c *Copier) NewCheckpoint() *Checkpoint {
 // NewSettledCheckpoint is like NewCheckpoint, but a target that keeps its files gets no unsettled version.
 func (c *Copier) NewSettledCheckpoint() *Checkpoint { return c.addCheckpoint(&Checkpoint{}) }
 
+// SkipFailed makes a checkpoint stop waiting for the files that count as failed, now and later.
+func (c *Copier) SkipFailed(p *Checkpoint) {
+	p.skipsFailed.Store(true)
+	await.Signal(c.wake)
+}
+
 func (c *Copier) addCheckpoint(p *Checkpoint) *Checkpoint {
 	p.onClose = c.removeCheckpoint
 	c.ask(func(r *requests) { r.checkpoints = append(slices.Clone(r.checkpoints), p) })
@@ -148,6 +154,9 @@ func (c *Copier) removeCheckpoint(p *Checkpoint) {
 
 // Resend durably adds files to the backlog again, including skipped files. After an error, it may have added some of them.
 func (c *Copier) Resend(ctx context.Context, req Resend) error {
+	if err := c.call(ctx, func() error { return nil }); err != nil { // the step after it applies the latest routes
+		return err
+	}
 	return c.call(ctx, func() error {
 		err := c.feeds.resend(ctx, req, c.cfg.excludes, c.cfg.Outbox.Conflicts())
 		if err != nil {

@@ -9,7 +9,8 @@ import (
 // a pass. If one of them vanishes, it may have a new name, so the checkpoint starts again. Its methods are safe for
 // concurrent use, and never wait for the disk.
 type Checkpoint struct {
-	set *checkpoints
+	set     *checkpoints
+	records *reasonRecords
 
 	// set.mu guards the remaining fields.
 	phase       checkpointPhase
@@ -39,7 +40,7 @@ type checkpoints struct {
 // NewCheckpoint requests a pass, which also takes files from a Scheduled directory. The caller must close the result.
 func (f *Finder) NewCheckpoint() *Checkpoint {
 	s := &f.checkpoints
-	c := &Checkpoint{set: s, names: map[string]bool{}}
+	c := &Checkpoint{set: s, records: &f.records, names: map[string]bool{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open = append(s.open, c)
@@ -60,6 +61,20 @@ func (c *Checkpoint) Awaits(name string) bool {
 	defer c.set.mu.Unlock()
 	_, isAwaited := c.names[name]
 	return isAwaited
+}
+
+// SkipFailed stops waiting for the entries whose outcome is now [Failed], and returns the names of all such entries.
+func (c *Checkpoint) SkipFailed() []string {
+	names := c.records.failedNames()
+	c.set.update(func(other *Checkpoint) {
+		if other != c {
+			return
+		}
+		for _, name := range names {
+			delete(c.names, name)
+		}
+	})
+	return names
 }
 
 // Close ends the checkpoint.

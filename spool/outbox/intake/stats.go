@@ -153,6 +153,19 @@ func (rs *reasonRecords) put(name string, n reasonRecord, inPass bool) {
 	}
 }
 
+// failedNames returns the recorded entries whose outcome is [Failed].
+func (rs *reasonRecords) failedNames() (names []string) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	now := time.Now()
+	for name, n := range rs.files {
+		if n.asOf(now).Outcome() == Failed {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // firstSeen returns the time in the record of this version of a file, or else the present time.
 func (rs *reasonRecords) firstSeen(name string, version fileVersion) time.Time {
 	rs.mu.Lock()

@@ -13,6 +13,7 @@ import (
 
 const processedHelp = `With --processed, wait until each file is processed or has failed, and list the
 failures. The exit code is 0 only if none has failed or is discarded meanwhile.
+An entry that cannot be sent has failed.
 The inboxes need the option 'worker' or 'processed'. A file of 'each --out' is
 processed when its result has arrived at the next stage, so in a chain the
 command waits for the last stage. It names a file whose result is held there,
