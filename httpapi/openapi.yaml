@@ -2417,7 +2417,7 @@ components:
         files: { type: integer }
         at_least: { type: boolean, description: 'counting is in progress, so `files` is a lower bound' }
         oldest_s: { type: number, description: 'age of the oldest file in seconds, 0 when none' }
-        late_s: { type: number, description: 'Like `oldest_s`, but counts only the time in which the file was allowed to go: inside send windows and since the last pause. It is 0 during a pause. A member also deducts the time in which the receiving site was off, up to `silent_after`. Version 0.3.0 and older omit it.' }
+        late_s: { type: number, description: 'Like `oldest_s`, but counts only the time in which the file was allowed to go: inside send windows and since the last pause. It is 0 during a pause. A job at a worker counts while that worker does not respond. A member also deducts the time in which the receiving site was off, up to `silent_after`. Version 0.3.0 and older omit it.' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
@@ -3434,7 +3434,7 @@ components:
         deferred: { type: integer, description: 'Counts the files whose inboxes do not respond. The node has discarded its copies, and keeps asking until it stops.' }
         running: { type: integer, description: 'files that a consumer has begun; they stay' }
         failed: { type: integer, description: 'files that are dead letters at their inboxes; they stay' }
-        left: { type: integer, description: 'files that wait at their inboxes, and could not be discarded' }
+        left: { type: integer, description: 'files that wait at or for their inboxes, and could not be discarded' }
         unclaimed: { type: integer, description: 'Counts the files of any cluster that the node has not accepted yet, for example because they are being written. They stay.' }
         notes: { type: array, items: { type: string }, description: 'Explains `deferred` and `left`.' }
         time: { type: string, format: date-time, description: 'The effective `before`. After a dry run, pass it to spare the files that were not counted.' }

@@ -43,8 +43,9 @@ type Queue struct {
 	AtLeast   bool    `json:"at_least,omitempty"` // counting is in progress, so Files is a lower bound
 	OldestS   float64 `json:"oldest_s"`           // age of the oldest file in seconds, 0 when none
 	// LateS is like OldestS, but counts only the time in which the file was allowed to go: inside send
-	// windows and since the last pause. It is 0 during a pause. A member also deducts the time in which
-	// the receiving site was off, up to `silent_after`. Version 0.3.0 and older omit it.
+	// windows and since the last pause. It is 0 during a pause. A job at a worker counts while that worker
+	// does not respond. A member also deducts the time in which the receiving site was off, up to `silent_after`.
+	// Version 0.3.0 and older omit it.
 	LateS   *float64        `json:"late_s,omitempty"`
 	Status  string          `json:"status" schema:"Condition"`
 	Reason  string          `json:"reason,omitempty"` // why the status is not ok

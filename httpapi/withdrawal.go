@@ -27,7 +27,7 @@ type Withdrawn struct {
 	Deferred int `json:"deferred"`
 	Running  int `json:"running"` // files that a consumer has begun; they stay
 	Failed   int `json:"failed"`  // files that are dead letters at their inboxes; they stay
-	Left     int `json:"left"`    // files that wait at their inboxes, and could not be discarded
+	Left     int `json:"left"`    // files that wait at or for their inboxes, and could not be discarded
 	// Unclaimed counts the files of any cluster that the node has not accepted yet, for example because they are being
 	// written. They stay.
 	Unclaimed int `json:"unclaimed"`

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/history"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -43,6 +44,9 @@ func (t takeover) ask(ctx context.Context, target string, files []spool.Candidat
 	cluster, collector, _ := outbox.CutQueueName(target)
 	table, _ := t.node.Network.Table()
 	cl := table.Clusters[fsm.ClusterName(cluster)]
+	if (delivery.Routes{Table: table}).AwaitsWorker(cl.Name) { // the workers to come start without files
+		return spool.Matches{IsFresh: true, Files: slices.Repeat([]spool.Match{spool.MatchNone}, len(files))}, nil
+	}
 	cl.Collectors = slices.DeleteFunc(slices.Clone(cl.Collectors), func(c fsm.Collector) bool {
 		mayTakeUnassigned := collector == "" && c.State != fsm.StateDraining
 		return !mayTakeUnassigned && string(c.ID) != collector

@@ -70,13 +70,12 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 }
 
 // queueIssues returns the issues of the queues that hold files, sorted by queue. Queues of listed collectors
-// may share a cause, so the log has one line for a collector that several outboxes wait for. Retained
-// files are never late, so a queue that has no other files counts only if it is stuck or its
-// queries fail.
+// may share a cause, so the log has one line for a collector that several outboxes wait for. A queue
+// that has only retained files counts only if it is stuck or its queries fail.
 func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 	for _, q := range queues {
 		hasUnsent := q.Depth.Files > 0 || q.Depth.AtLeast
-		concernsRetained := q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained
+		concernsRetained := q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained || q.LacksWorker
 		isAffected := hasUnsent || (concernsRetained && q.Retained.Files > 0)
 		if Exists(q) && !q.Condition.OK() && isAffected {
 			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Cause()}

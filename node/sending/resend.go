@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
@@ -91,6 +92,16 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 	if err != nil {
 		return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
+	table, _ := o.node.Network.Table()
+	var clusters []fsm.ClusterName
+	for _, r := range roles {
+		if named := r.uploader.NamedClusters(); len(named) > 0 {
+			clusters = append(clusters, named...)
+		} else {
+			clusters = table.Names()
+		}
+	}
+	defer o.Router.treatAsPools(clusters)()
 	resends := make([]*delivery.Resend, len(roles))
 	files := make([][]outbox.Archived, len(roles))
 	for i, r := range roles {

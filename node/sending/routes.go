@@ -24,6 +24,7 @@ type Router struct {
 	dirs          *outboxDirs
 	network       Network
 	pauses        *pauses
+	pools         commandPools
 	retainingHere func() map[fsm.CollectorID]bool // may be nil
 	reroute       chan struct{}                   // capacity 1: the routes are outdated, although the table is the same
 
@@ -107,6 +108,7 @@ func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 		Rules:     outboxRules{c.Nexthop, c.Name},
 		Selection: selectionOf(c),
 		Table:     table.WithoutPartial(),
+		Pools:     rt.pools.list(),
 		Urgent:    c.Nexthop.Urgent(),
 		Paused:    rt.pauses.of(c.Name),
 	}

@@ -209,7 +209,7 @@ func (r *Reporter) read(now roles) Snapshot {
 func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
 	spools := []httpapi.Spool{}
 	for _, s := range outboxes {
-		out := outboxSpool(view, s, r.worst(s.Issues))
+		out := outboxSpool(view, s, r.worst(r.outboxIssues(s)))
 		setOptions(&out, s, r.cfg.Outboxes.Configuration())
 		spools = append(spools, out)
 	}
@@ -241,7 +241,7 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 
 	issues := r.tunnelIssues(&st, !network.OK())
 	for _, s := range outboxes {
-		issues = append(issues, s.Issues...)
+		issues = append(issues, r.outboxIssues(s)...)
 	}
 	for _, s := range inboxes {
 		issues = append(issues, s.Issues...)

@@ -22,6 +22,8 @@ type Routes struct {
 	// Listed has the queues of all collectors in the table, and their unassigned queues.
 	// While it is empty, no feed ends.
 	Listed map[string]bool
+	// EmptyPools has the unassigned queues that are targets although no worker takes their files yet.
+	EmptyPools []string
 	// Granted has the sites that may collect a cluster in mode all, with the queues of their inboxes for it.
 	Granted map[Grant][]string
 }

@@ -84,5 +84,8 @@ func (s *feedSet) acceptanceByTarget(announced map[string]spool.Acceptance) map[
 			byTarget[unassigned] = accepts
 		}
 	}
+	for _, unassigned := range s.routes.EmptyPools { // no inbox may ever have responded, and the jobs must be queued
+		byTarget[unassigned] = cmp.Or(byTarget[unassigned], s.acceptanceOf(unassigned), spool.AcceptsSubdirectories)
+	}
 	return byTarget
 }

@@ -258,7 +258,7 @@ func (uq *unassignedQueue) conditionLocked(r *router, depth outbox.Depth) spool.
 		return healthy
 	case !r.pauseOf(uq.cluster, "").OK():
 		return r.pauseOf(uq.cluster, "")
-	case len(r.listed[uq.cluster]) == 0 && r.Table.InvitesWorkers(uq.cluster):
+	case r.AwaitsWorker(uq.cluster), len(r.listed[uq.cluster]) == 0 && r.Table.InvitesWorkers(uq.cluster):
 		return spool.NoWorker(spool.CodeRetrying, string(uq.cluster))
 	case len(r.listed[uq.cluster]) == 0:
 		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no inboxes", uq.cluster),

@@ -57,6 +57,8 @@ type Routes struct {
 	// Selection belongs to the outbox itself, and has the newest filter.
 	Selection intake.Selection
 	Table     fsm.Table
+	// Pools has the clusters that count as pools although the table has no invitation for their workers.
+	Pools []fsm.ClusterName
 	// Urgent reports whether files of a name have high priority. It is nil if no name has.
 	Urgent func(name string) bool
 	// RetainingHere holds the collectors of this node that acknowledge processed files.

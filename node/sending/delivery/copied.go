@@ -22,7 +22,13 @@ func (r Routes) ForCopier() copydir.Routes {
 		}
 	}
 	for _, name := range r.Selectable() {
-		out.Targets[outbox.QueueName(string(name), "")] = copyTargets(r.Table.Clusters[name])
+		unassigned := outbox.QueueName(string(name), "")
+		out.Targets[unassigned] = copyTargets(r.Table.Clusters[name])
+		if r.AwaitsWorker(name) {
+			out.Targets[unassigned] = []string{unassigned}
+			out.Listed[unassigned] = true
+			out.EmptyPools = append(out.EmptyPools, unassigned)
+		}
 	}
 	out.Admit = func(f intake.File) (routed intake.File) {
 		routed.To, routed.Reason = r.unassignedRecipients(f, out.Targets)
@@ -60,7 +66,7 @@ func (r Routes) unassignedRecipients(f intake.File, targets map[string][]string)
 		switch cl, isKnown := r.Table.Clusters[name]; {
 		case !isKnown:
 			return nil, reasonUnknownCluster(name)
-		case len(cl.Collectors) == 0:
+		case len(cl.Collectors) == 0 && len(targets[unassigned.Queue]) == 0:
 			return nil, reasonNoCollectors(name)
 		case len(targets[unassigned.Queue]) == 0:
 			return nil, reasonAllDraining(name)

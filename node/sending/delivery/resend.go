@@ -95,6 +95,9 @@ func (r *Resend) IsPending(f outbox.Archived) bool {
 	}
 	clusters, _ := routes.Rules.Clusters(f.Name, f.Size)
 	for _, name := range clusters {
+		if routes.AwaitsWorker(name) && !f.IsPendingFor(intake.Recipient{Queue: outbox.QueueName(string(name), "")}) {
+			return false
+		}
 		cl := routes.Table.Clusters[name]
 		for _, c := range cl.Collectors {
 			to := intake.Recipient{Queue: outbox.QueueName(string(name), string(c.ID)), Fixed: routing.IsAll(cl.Mode)}

@@ -72,6 +72,9 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 // format version 1. Such a file may also go to draining collectors. It is never unassigned, because it keeps
 // its id only while it stays in one queue.
 func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
+	if !old && !r.ordered && r.AwaitsWorker(cl.Name) {
+		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, intake.Reason{}
+	}
 	if len(cl.Collectors) == 0 {
 		return nil, reasonNoCollectors(cl.Name)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -20,8 +21,10 @@ type QueueStatus struct {
 	Depth     outbox.Depth    // includes the files in flight
 	Condition spool.Condition // its Status is never empty
 	// Late is how long the oldest file has waited, without closed send windows and since the last
-	// pause. It is 0 during a pause.
+	// pause. It is 0 during a pause. A retained job waits from the moment at which its worker has stopped responding.
 	Late time.Duration
+	// LacksWorker reports that jobs wait at or for a worker that does not respond, or for a pool without one.
+	LacksWorker bool
 	// HasDirectory is false until the queue has received its first file.
 	HasDirectory bool
 
@@ -102,15 +105,21 @@ func (u *Uploader) Status() []QueueStatus {
 		s := q.status()
 		s.Routed = len(named) == 0 || slices.Contains(named, q.cluster)
 		s.Retained.Unprotected = u.router.unprotected(q)
+		if s.Code == link.CodeUnreachable && s.Depth.Files > 0 && q.worker.isWorker() {
+			s.LacksWorker = true
+		}
 		all = append(all, s)
 	}
 	for _, uq := range u.router.unassigned {
 		depth := uq.files.Depth()
+		condition := uq.conditionLocked(&u.router, depth)
+		isPool := u.router.Table.InvitesWorkers(uq.cluster) || u.router.balancers[uq.cluster] != nil
 		all = append(all, QueueStatus{
 			Name:         uq.files.Name(),
 			Cluster:      uq.cluster,
 			Depth:        depth,
-			Condition:    uq.conditionLocked(&u.router, depth),
+			Condition:    condition,
+			LacksWorker:  isPool && condition.Code == spool.CodeRetrying,
 			HasDirectory: true,
 			Late:         uq.lateLocked(&u.router, depth.Oldest),
 		})
@@ -175,6 +184,10 @@ func (q *queue) status() QueueStatus {
 		s.HasDirectory = true
 		s.Depth = q.dir.files.Depth()
 		s.Late = q.lateLocked(s.Depth.Oldest)
+	}
+	if since := q.retention.silentSinceLocked(); !since.IsZero() && q.pause.OK() {
+		s.Late = max(s.Late, q.env.lateSince(since, q.resumedAt))
+		s.LacksWorker = true
 	}
 	s.Retained = q.retention.statusLocked()
 	d := diagnosis{q, s.Depth.Files}
