@@ -15,7 +15,7 @@ func (r *resident) withdraw(req httpapi.Withdrawal, want httpapi.Withdrawn) http
 	t := r.world.t
 	t.Helper()
 	req.Cluster = "work"
-	got, err := r.localClient().Withdraw(t.Context(), req)
+	got, err := r.operatorClient().Withdraw(t.Context(), req)
 	counts := func(w httpapi.Withdrawn) []int {
 		return []int{w.Unsent, w.Waiting, w.Deferred, w.Running, w.Failed, w.Left, w.Unclaimed}
 	}

@@ -15,10 +15,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// claimWait is how long a withdrawal waits for the files that were submitted just before it.
+// claimWait is how long a cancellation waits for the files that were submitted just before it.
 const claimWait = 5 * time.Second
 
-// serveWithdraw discards the jobs for a cluster. It has no timeout. The counted changes are durable when it responds.
+// serveWithdraw cancels the jobs for a cluster. It has no timeout. The counted changes are durable when it responds.
 func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error {
 	var req httpapi.Withdrawal
 	if err := r.Decode(&req); err != nil {
@@ -31,6 +31,7 @@ func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error 
 	if err != nil {
 		return err
 	}
+	defer o.Router.treatAsPools([]fsm.ClusterName{fsm.ClusterName(req.Cluster)})()
 	var done httpapi.Withdrawn
 	if req.Before.IsZero() || req.Before.After(time.Now()) {
 		done.Unclaimed = awaitClaims(r.Context(), roles)
@@ -60,7 +61,7 @@ func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error 
 	return admin.WriteJSON(w, done)
 }
 
-// rolesFor returns the outboxes that a withdrawal concerns.
+// rolesFor returns the outboxes that a cancellation concerns.
 func (o *Outboxes) rolesFor(req httpapi.Withdrawal) ([]*role, error) {
 	roles := slices.Clone(o.dirs.roles())
 	if req.Spool != "" {
@@ -116,7 +117,7 @@ func (r *role) withdraw(ctx context.Context, req httpapi.Withdrawal, done *httpa
 		if diskguard.IsStalled(r.copying.Monitor()) {
 			return nil, diskguard.ErrStalled
 		}
-		files, err := r.copying.Withdraw(ctx, copydir.Withdrawal{
+		files, err := r.copying.Cancel(ctx, copydir.Cancellation{
 			Cluster: req.Cluster,
 			Matches: req.Matches,
 			Before:  req.Before,
@@ -135,5 +136,22 @@ func (r *role) withdraw(ctx context.Context, req httpapi.Withdrawal, done *httpa
 	done.Running += result.Running
 	done.Failed += result.Failed
 	done.Left += result.Left
-	return result.Notes, err
+	return append(result.Notes, r.countUnroutable(req, done)...), err
+}
+
+// countUnroutable reports the files that stay unclaimed because the cluster has no inbox for them. Only an unassigned
+// queue could take them, which an ordered outbox and the modes all and key do not use.
+func (r *role) countUnroutable(req httpapi.Withdrawal, done *httpapi.Withdrawn) (notes []message.Text) {
+	st, _ := r.stats()
+	for why, files := range st.Waiting {
+		if why.Cluster != req.Cluster {
+			continue
+		}
+		if req.Name == "" { // the counts have no names
+			done.Left += files.N
+		}
+		notes = append(notes, message.Format("outbox %s has not accepted files such as %s, because %s; to cancel them, remove them from their directory",
+			r.name, files.Sample, why.Text))
+	}
+	return notes
 }

@@ -147,6 +147,9 @@ func (s *scanner) hasContent(ctx context.Context, f *intake.File, r ledger.Recor
 	if r.IsSkipped {
 		return r.Digest == ledger.ProvisionalDigest(versionOf(f.Name, f.Stat)), nil
 	}
+	if r.IsDiscarded() && r.Digest == ledger.CancelledDigest(f.Stat) {
+		return true, nil
+	}
 	return !isOwed && r.Stamp == ledger.StampOf(f.Stat), nil // no target has the version, so a new entry duplicates nothing
 }
 
@@ -211,7 +214,7 @@ func (s *scanner) followMode(f *intake.File, r ledger.Record) []string {
 		return nil
 	}
 	r = s.ledger.ChangeMode(r.Key, !r.IsExecutable())
-	if r.IsSkipped {
+	if r.IsSkipped || r.IsDiscarded() {
 		return nil
 	}
 	targets := s.feeds.targetsOf(queuesOf(f.To))

@@ -48,5 +48,8 @@ func StampOf(st disk.Stat) Stamp {
 // String returns the stamp in hexadecimal.
 func (s Stamp) String() string { return strconv.FormatUint(uint64(s), 16) }
 
+// CancelledDigest recognizes a cancelled file after a chmod or a chown, until its content has been read.
+func CancelledDigest(st disk.Stat) Sum { return SumOf(fmt.Sprint(st.Size, st.MTime.UnixNano())) }
+
 // ProvisionalDigest recognizes a skipped file after a chmod or a restore, until its content has been read.
 func ProvisionalDigest(v remote.Version) Sum { return SumOf(fmt.Sprint(v.Size, v.ModTime.Unix())) }

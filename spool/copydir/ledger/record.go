@@ -12,7 +12,8 @@ import (
 // Callers get copies, and no method stores a copy. The zero Record stands for a name without a record.
 type Record struct {
 	Key Sum `json:"key"` // of the name
-	// Digest is the sum of the content if IsRead. Until then, a skipped version has the result of ProvisionalDigest.
+	// Digest is the sum of the content if IsRead. Until then, a skipped version has the result of ProvisionalDigest,
+	// and a cancelled version that of CancelledDigest.
 	Digest    Sum                       `json:"digest,omitzero"`
 	Stamp     Stamp                     `json:"stamp,omitempty"`
 	Size      int64                     `json:"size,omitempty"`

@@ -116,10 +116,24 @@ func (l *Ledger) Discard(key Sum) {
 
 // Cancel discards a version that some targets have yet to get. e is its first entry. A new entry without targets
 // supersedes all its entries, so the caller must call Repeat for the targets that still need the version.
-func (l *Ledger) Cancel(e Entry) Record {
-	seq := l.addEntry(Entry{Name: e.Name, IsLater: e.IsLater})
-	return l.change(SumOf(e.Name), func(r *Record) {
+//
+// An untouched version gets a provisional digest, and an entry in LaneSkipped, which replaces that with the real digest.
+func (l *Ledger) Cancel(e Entry, provisional Sum) Record {
+	old := l.records.Get(SumOf(e.Name))
+	needsDigest := old.IsUntouched() && !old.IsDirectory()
+	next := Entry{Name: e.Name, IsLater: e.IsLater}
+	if needsDigest {
+		next.Lane = LaneSkipped
+	}
+	seq := l.addEntry(next)
+	if needsDigest && l.Feed("", LaneSkipped) == nil {
+		l.SetFeed(&Feed{FeedID: FeedID{Lane: LaneSkipped}, Cursor: seq})
+	}
+	return l.change(old.Key, func(r *Record) {
 		r.Version = seq
+		if needsDigest {
+			r.Digest = provisional
+		}
 		r.clearOwed()
 		r.flags = r.flags&^flagDue | flagDiscarded
 	})

@@ -18,10 +18,10 @@ import (
 const cancelHelp = `With --cancel, give a CLUSTER. The command then cancels this node's jobs for
 it: the unsent files, the files of a copied directory that are not staged yet,
 and the files that wait at workers or other inboxes with 'processed'. Running
-jobs finish, and failed jobs stay. A copied file is sent again only after a
-change or a 'resend'. An inbox that is off drops its files when it returns,
-unless this node restarts first. Its consumer may begin some before that. The
-exit code is 1 if an inbox keeps files that wait.`
+jobs finish, and failed jobs stay. It needs no worker. A copied file is sent
+again only after a 'resend' or a change of its content. An inbox that is off
+drops its files when it returns, unless this node restarts first. Its consumer
+may begin some before that. The exit code is 1 if waiting files remain.`
 
 // cancelFlags are the flags with which queue drop cancels the jobs for a cluster.
 type cancelFlags struct {
