@@ -42,8 +42,8 @@ func (n *Node) newCache() *cache.Jobs {
 	return nil
 }
 
-// leaseTime returns the failover_after of a cluster, but at most the default. The jobs of a silent worker also move when
-// it leaves the table, even with `never`.
+// leaseTime returns the failover_after of a cluster, but at most the default. An operator can move the jobs of a silent
+// worker earlier, also with `never`, and a short lease costs only a query.
 func (n *Node) leaseTime(cluster fsm.ClusterName) time.Duration {
 	table, _ := n.network.Table()
 	return min(cmp.Or(table.Clusters[cluster].FailoverAfter, fsm.DefaultFailoverAfter), fsm.DefaultFailoverAfter)

@@ -10,7 +10,7 @@ const (
 	// JobRetry returns dead letters to the inbox.
 	JobRetry WorkerAction = "retry"
 	// JobDiscard deletes the files that are unread, await a retry or are dead letters. Their state becomes
-	// [ProcessingUnknown] or [ProcessingDiscarded].
+	// [ProcessingUnknown] or [ProcessingDiscarded]. A worker with [Load.IsCache] deletes a job in any state.
 	JobDiscard WorkerAction = "discard"
 	// JobCancel is like JobDiscard, but keeps dead letters. The sender may not know yet that a file has failed.
 	JobCancel WorkerAction = "cancel"

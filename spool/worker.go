@@ -73,7 +73,8 @@ const (
 	WorkerWithdrawRetries WorkerAction = "withdraw-retries"
 	// WorkerRestore returns withdrawn files to the inbox, as possible duplicates.
 	WorkerRestore WorkerAction = "restore"
-	// WorkerRemove deletes and forgets the files that are withdrawn or can be. Another collector must have them.
+	// WorkerRemove deletes and forgets the files that are withdrawn or can be. Another collector must have them. A worker
+	// with [Load.IsCache] deletes a job in any state, and drops its results.
 	WorkerRemove WorkerAction = "remove"
 )
 

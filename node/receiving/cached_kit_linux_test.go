@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -69,6 +70,12 @@ func testWork(t *testing.T, configure func(*each.Config), test func(*testing.T, 
 	})
 }
 
+// pass lets simulated time pass.
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
 func (b *workBench) must(err error) {
 	b.t.Helper()
 	if err != nil {
@@ -123,7 +130,7 @@ func (b *workBench) start() {
 		watcher.Wait()
 		b.must(box.Close())
 	}
-	time.Sleep(moment)
+	pass(moment)
 }
 
 func (b *workBench) restart() {
@@ -187,7 +194,7 @@ func (b *workBench) upload(names ...string) {
 		if response.Code != http.StatusCreated {
 			b.t.Fatalf("the upload of %s got %d %q", name, response.Code, response.Body)
 		}
-		time.Sleep(moment)
+		pass(moment)
 	}
 }
 

@@ -18,13 +18,13 @@ const senderPatience = 90 * time.Second
 func TestOldJobAsksBeforeItRuns(t *testing.T) {
 	testWork(t, nil, func(t *testing.T, b *workBench) {
 		b.upload("a", "b")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		b.act(spool.WorkerInspect, "b") // a search by a restarted sender
-		time.Sleep(moment)
+		pass(moment)
 		b.wantRuns("a")
 		b.wantAsking(1)
 		b.wantState("b", spool.ProcessingPending)
-		time.Sleep(moment)
+		pass(moment)
 		b.wantRuns("a", "b")
 		b.wantAsking(0)
 
@@ -33,7 +33,7 @@ func TestOldJobAsksBeforeItRuns(t *testing.T) {
 		if job := b.act(spool.JobExplain, "b"); job.State != spool.ProcessingPending {
 			t.Errorf("a job that asks is %s", job.State)
 		}
-		time.Sleep(moment)
+		pass(moment)
 		b.wantRuns("a", "b", "b")
 	})
 }
@@ -42,7 +42,7 @@ func TestGoneSenderDelaysOnlyOneJob(t *testing.T) {
 	testWork(t, nil, func(t *testing.T, b *workBench) {
 		b.upload("a", "b")
 		b.restart()
-		time.Sleep(senderPatience + benchJobTime + moment)
+		pass(senderPatience + benchJobTime + moment)
 		if b.wantAsking(0); len(b.runs) != 3 {
 			t.Errorf("the commands ran for %q", b.runs)
 		}
@@ -55,7 +55,7 @@ func TestFilesThatNoSenderRetainsDoNotAsk(t *testing.T) {
 		b.role.endpoint().Settle(b.outbox, []spool.Watermark{{Epoch: 7, Seq: 1}})
 		b.keys["curl"] = "any key"
 		b.upload("c", "curl")
-		time.Sleep(3 * benchJobTime)
+		pass(3 * benchJobTime)
 		b.wantRuns("a", "b", "c", "curl")
 	})
 }
@@ -80,7 +80,7 @@ func TestSenderDeletesAJobInAnyState(t *testing.T) {
 						b.endRun()
 					}
 					b.upload(c.name)
-					time.Sleep(c.after)
+					pass(c.after)
 					if c.state == "asking" {
 						b.restart()
 					}
@@ -92,7 +92,7 @@ func TestSenderDeletesAJobInAnyState(t *testing.T) {
 					if hadResult := os.Remove(result) == nil; hadResult != (c.state == "with a result") {
 						t.Errorf("a result existed: %v", hadResult)
 					}
-					time.Sleep(2 * senderPatience)
+					pass(2 * senderPatience)
 					b.wantRuns(runs...)
 					b.wantEmptyJournal()
 					if serving, _ := b.role.each.watch.Serving(); c.after == 0 && serving.Streak.Files > 0 {
@@ -114,7 +114,7 @@ func TestDeletionIsNotConfirmedWhileItsCommandRuns(t *testing.T) {
 		if _, err := b.role.worker.Act(spool.WorkerRemove, []string{b.key("deaf")}); !errors.Is(err, errStillEnding) {
 			t.Errorf("got %v", err)
 		}
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		b.wantState("deaf", spool.ProcessingUnknown)
 	})
 }
@@ -129,7 +129,7 @@ func TestCancelTakesOnlyAJobThatHasNotBegun(t *testing.T) {
 		if job := b.act(spool.JobCancel, "a"); job.State != spool.ProcessingUnknown {
 			t.Errorf("the asking job is %s", job.State)
 		}
-		time.Sleep(2 * senderPatience)
+		pass(2 * senderPatience)
 		b.wantRuns("a")
 	})
 }
@@ -137,13 +137,13 @@ func TestCancelTakesOnlyAJobThatHasNotBegun(t *testing.T) {
 func TestProgressCountsTheRunsOfAJob(t *testing.T) {
 	testWork(t, nil, func(t *testing.T, b *workBench) {
 		b.upload("fail")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		job := b.act(spool.JobProgress, "fail")
 		want := spool.Failure{Code: "exit-1", Attempts: 1, Cause: "exit code 1: output", Output: "output"}
 		if job.Failure != want || !job.AwaitsRetry || job.RetryIn < 10*time.Second || job.State != spool.ProcessingPending {
 			t.Errorf("after the failure: %+v", job)
 		}
-		time.Sleep(job.RetryIn + moment)
+		pass(job.RetryIn + moment)
 		if job = b.act(spool.JobProgress, "fail"); job.AwaitsRetry || job.State != spool.ProcessingRunning {
 			t.Errorf("during the retry: %+v", job)
 		}
@@ -158,7 +158,7 @@ func TestProgressCountsTheRunsOfAJob(t *testing.T) {
 func TestProgressHidesTheOutputWithoutSendErrors(t *testing.T) {
 	testWork(t, func(cfg *each.Config) { cfg.SendErrors = false }, func(t *testing.T, b *workBench) {
 		b.upload("fail")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		if job := b.act(spool.JobProgress, "fail"); job.Failure != (spool.Failure{Code: "exit-1", Attempts: 1}) {
 			t.Errorf("got %+v", job)
 		}
@@ -182,23 +182,23 @@ func TestIsolatedJobRunsAloneAndIsAnnounced(t *testing.T) {
 		b.upload("a")
 		b.act(spool.JobIsolate, "poison")
 		b.upload("poison", "b")
-		time.Sleep(benchJobTime - 10*time.Second)
+		pass(benchJobTime - 10*time.Second)
 		if job := b.act(spool.JobProgress, "poison"); job.State != spool.ProcessingPending {
 			t.Errorf("before its turn, the job is %s", job.State)
 		}
-		time.Sleep(6 * time.Second)
+		pass(6 * time.Second)
 		b.wantRuns("a")
 		b.wantAsking(1)
 		if job := b.act(spool.JobProgress, "poison"); job.State != spool.ProcessingRunning {
 			t.Errorf("the announced job is %s", job.State)
 		}
-		time.Sleep(100 * time.Millisecond)
+		pass(100 * time.Millisecond)
 		b.wantRuns("a")
-		time.Sleep(200 * time.Millisecond)
+		pass(200 * time.Millisecond)
 		b.wantRuns("a", "poison")
-		time.Sleep(benchJobTime - moment)
+		pass(benchJobTime - moment)
 		b.wantState("b", spool.ProcessingPending)
-		time.Sleep(2 * moment)
+		pass(2 * moment)
 		b.wantRuns("a", "poison", "b")
 	})
 }
@@ -234,7 +234,7 @@ func TestJobRunsAloneAfterItsSecondCrash(t *testing.T) {
 		b.crash("a", "2", true)
 		b.wantState("a", spool.ProcessingPending)
 		b.upload("b")
-		time.Sleep(benchJobTime / 2)
+		pass(benchJobTime / 2)
 		b.wantRuns("a", "a")
 	})
 }
@@ -244,9 +244,9 @@ func TestJobThatACleanerHasDeletedIsNotProcessed(t *testing.T) {
 		b.upload("fail", "unread")
 		b.must(os.Remove(filepath.Join(b.cfg.Inbox, "unread")))
 		b.wantState("unread", spool.ProcessingUnknown)
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		b.must(os.Remove(b.journalFiles("later/*/fail")[0]))
-		time.Sleep(2 * time.Minute)
+		pass(2 * time.Minute)
 		b.wantState("fail", spool.ProcessingUnknown)
 		b.upload("unread")
 		b.wantRuns("fail", "unread")
@@ -256,10 +256,10 @@ func TestJobThatACleanerHasDeletedIsNotProcessed(t *testing.T) {
 func TestRecordOfAProcessedJobOutlastsARestart(t *testing.T) {
 	testWork(t, withOutbox(t), func(t *testing.T, b *workBench) {
 		b.upload("a")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		b.wantState("a", spool.ProcessingPending)
 		b.must(os.Remove(filepath.Join(b.cfg.Out, "a")))
-		time.Sleep(moment)
+		pass(moment)
 		b.wantState("a", spool.ProcessingDone)
 		b.restart()
 		b.wantState("a", spool.ProcessingDone)
@@ -279,7 +279,7 @@ func TestOutcomeIsUnconfirmedUntilItsRelease(t *testing.T) {
 			}
 		}
 		b.upload("a")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		b.wantState("a", spool.ProcessingDone)
 		b.keys["other outbox"] = spool.ID{Spool: spool.NewSpoolID(), Epoch: 1, Seq: 1}.String()
 		b.act(spool.JobRelease, "other outbox")
@@ -289,10 +289,10 @@ func TestOutcomeIsUnconfirmedUntilItsRelease(t *testing.T) {
 		want("after the release", 0)
 
 		b.upload("bad")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		b.act(spool.JobProgress, "bad")
 		want("after the failure", 1)
-		time.Sleep(ReportTime)
+		pass(ReportTime)
 		b.wantState("bad", spool.ProcessingFailed)
 		want("without a release", 0)
 	})
@@ -312,13 +312,13 @@ func TestDeadLetterRaisesAnAlarmOnlyIfItsSenderLeavesIt(t *testing.T) {
 			}
 		}
 		b.upload("bad")
-		time.Sleep(benchJobTime)
+		pass(benchJobTime)
 		want("after the failure", false)
-		time.Sleep(deadLetterDelay)
+		pass(deadLetterDelay)
 		want("later", true)
 		b.restart()
 		want("after a start", false)
-		time.Sleep(deadLetterDelay)
+		pass(deadLetterDelay)
 		want("later", true)
 	})
 }

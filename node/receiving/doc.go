@@ -11,6 +11,8 @@
 // also covers `bucket-relay each`, a separate process that works in an inbox, and the files of senders
 // that retain nothing ([Unprotected]).
 //
+// The inbox of `bucket-relay work` also passes the requests of its senders to package spool/connector/cache (cached.go).
+//
 // Package httpapi/transfer implements the protocol, and package spool/inbox keeps the files on disk.
 //
 // # Terms

@@ -34,7 +34,7 @@ func TestIssuesOfWorkNameItsCommands(t *testing.T) {
 	for _, issue := range issuesAtWork(s) {
 		texts += issue.Reason + ": " + issue.Remedy + "\n"
 	}
-	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers", "dead retry ID --workers"} {
+	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers", "dead retry ID --workers", "dead rm --all --yes"} {
 		if !strings.Contains(texts, want) || strings.Contains(texts, "each`") {
 			t.Errorf("want %q and no mention of each in:\n%s", want, texts)
 		}

@@ -11,4 +11,5 @@
 // The package defines no layout beyond the names of the lock file and of the Activity.
 //
 // Subpackages each and fetch implement the two commands, and remote connects them to S3 and SFTP servers.
+// Subpackage cache is for `bucket-relay work`, whose `each` shares the process of its node.
 package connector

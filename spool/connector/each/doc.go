@@ -53,6 +53,8 @@
 // substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names,
 // and pending.go the files that are running or wait for their outputs. results_failed.go fails an input whose output has failed.
 //
+// cached.go has what differs for `bucket-relay work`.
+//
 // # On disk
 //
 //	<inbox>/.relay/each/
@@ -71,6 +73,7 @@
 //	  unsent                      its [UnsentResults] in the same form
 //	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line;
 //	                              a plan in the same form precedes that of results
+//	  done, done.old              with [Config.Cache], a line with the tracking id of each of the last processed files
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input

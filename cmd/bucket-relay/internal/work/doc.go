@@ -2,7 +2,7 @@
 //
 // [Run] composes parts that exist on their own. It writes a site's configuration into a private directory, opens a node,
 // and runs package each on the node's inbox. The senders retain every job until its results have arrived, so the
-// directory needs no lasting disk.
+// directory needs no lasting disk. Package spool/connector/cache carries their word from the node to the runner.
 //
 // # Stopping
 //
@@ -10,7 +10,7 @@
 //
 //  1. The worker drains its inbox in the table, and takes no more files. The senders withdraw the unread ones.
 //  2. The running commands finish, or are terminated after the grace period.
-//  3. The results leave the outbox, and the senders learn the outcomes. They would repeat a job otherwise.
+//  3. The results leave the outbox, and the senders confirm the outcomes. They would repeat a job otherwise.
 //  4. The worker leaves the table, which moves its remaining jobs at once, and removes its directory.
 //
 // A worker that may hold the only copy of a file skips the last step. The next worker that starts with the same
