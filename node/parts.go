@@ -135,6 +135,7 @@ func (n *Node) openParts() (err error) {
 		OnOtherNetwork: n.recordOtherNetwork,
 		Own:            n.own,
 		CheckDirectory: n.checkDirectory,
+		AdminAddr:      n.Addr,
 		Cache:          n.cache,
 		DropResults:    n.dropResults,
 		HeldJobs:       n.heldJobs,

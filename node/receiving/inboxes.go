@@ -75,8 +75,9 @@ type Config struct {
 	Arrived      func(Arrival) // called for each published file; may be nil, and must not block
 	Fail         func(error)   // called when a collector stops listening, so that the node cannot continue
 	Logger       *slog.Logger
-	// Cache and DropResults are required only for a collector with IsOfWork. DropResults removes all results of jobs
-	// from the node's outbox. It may be called again for the same jobs.
+	// AdminAddr, Cache and DropResults are required only for a collector with IsOfWork. DropResults removes all results of
+	// jobs from the node's outbox. It may be called again for the same jobs.
+	AdminAddr   func() string
 	Cache       *cache.Jobs
 	DropResults func(context.Context, []spool.TrackingID) error
 	// HeldJobs, if not nil, counts the jobs of that collector whose results have reached no inbox. It must not block.

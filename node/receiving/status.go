@@ -56,7 +56,7 @@ func (in *Inboxes) Statuses() (all []Status) {
 			s.Warnings = append(s.Warnings, s.Each.trackingWarnings()...)
 		}
 		if r.cfg.IsOfWork {
-			s.Issues = issuesOfWork(r.subject(), s.Issues)
+			s.Issues = issuesOfWork(r.subject(), s.Issues, in.cfg.AdminAddr(), in.cfg.DataDir)
 		}
 		all = append(all, s)
 	}

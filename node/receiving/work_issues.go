@@ -20,7 +20,8 @@ var eachToWork = strings.NewReplacer("`bucket-relay each`", "`bucket-relay work`
 
 // issuesOfWork adapts the issues of an inbox to `bucket-relay work`. Its consumer starts and stops with the node, so a
 // stopped consumer is no problem. Its dead letters are handled on their sender, unless that is gone.
-func issuesOfWork(subject health.Subject, all []health.Issue) (adapted []health.Issue) {
+// A command finds the worker only by the address of its admin API, and the token in its data directory.
+func issuesOfWork(subject health.Subject, all []health.Issue, adminAddr, dataDir string) (adapted []health.Issue) {
 	for _, issue := range all {
 		switch issue.Cause {
 		case subject.Cause(causeLeftInJournal), subject.Cause(causeWorkerStopped), subject.Cause(causeUncheckedOutputs):
@@ -29,9 +30,10 @@ func issuesOfWork(subject health.Subject, all []health.Issue) (adapted []health.
 			issue.SetReason("jobs have failed at this worker, and their sender has not taken them over")
 			id := message.Choice("ID")
 			issue.SetRemedy("on their sender, %s shows the reasons, %s retries a job, and %s discards it; "+
-				"if no sender lists them, %s deletes them here",
+				"if no sender lists them, %s deletes them, with BUCKET_RELAY_DATA_DIR set to %s",
 				atSender(message.Run("dead ls")), atSender(message.Run("dead retry", id)),
-				atSender(message.Run("dead rm", id).With("--yes")), message.Run("dead rm").With("--all").With("--yes"))
+				atSender(message.Run("dead rm", id).With("--yes")),
+				message.Run("dead rm").With("--all").With("--yes").With("--addr", message.Word(adminAddr)), dataDir)
 		default:
 			issue.SetReason("%s", namingWork(issue.ReasonText()))
 			issue.SetRemedy("%s", namingWork(issue.RemedyText()))

@@ -14,7 +14,7 @@ func issuesAtWork(s EachStatus) []health.Issue {
 	s.isWorker = true
 	s = s.following(EachStatus{}, inbox.Unread{}).withWork(inbox.Unread{})
 	var subject health.Subject
-	return issuesOfWork(subject, slices.Concat(s.issues(subject, "in"), s.trackingIssues(subject, "in")))
+	return issuesOfWork(subject, slices.Concat(s.issues(subject, "in"), s.trackingIssues(subject, "in")), "127.0.0.1:1", "data")
 }
 
 // The node opens a moment before the runner does.
@@ -34,7 +34,7 @@ func TestIssuesOfWorkNameItsCommands(t *testing.T) {
 	for _, issue := range issuesAtWork(s) {
 		texts += issue.Reason + ": " + issue.Remedy + "\n"
 	}
-	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers", "dead retry ID --workers", "dead rm --all --yes"} {
+	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers", "dead retry ID --workers", "dead rm --all --yes --addr 127.0.0.1:1", "DATA_DIR set to data"} {
 		if !strings.Contains(texts, want) || strings.Contains(texts, "each`") {
 			t.Errorf("want %q and no mention of each in:\n%s", want, texts)
 		}
