@@ -335,7 +335,7 @@ func (r *role) dropResults(ctx context.Context, results []outbox.Result) error {
 		}
 	}
 	selects := func(e outbox.DeadEntry) bool { return hasID[e.ID] }
-	if err := r.uploader.FailedFiles(selects).Remove(ctx, func(delivery.FailedFile) bool { return true }); err != nil {
+	if err := r.uploader.FailedFiles(selects).GiveUp(ctx); err != nil {
 		return err
 	}
 	_, err := r.outbox.DeadLetters().Remove(ctx, selects, func(outbox.Dead) bool { return true })

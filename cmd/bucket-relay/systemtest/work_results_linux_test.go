@@ -170,3 +170,19 @@ func TestReturningWorkerDropsTheResultOfAJobThatAnotherHasFinished(t *testing.T)
 		t.Errorf("the worker has kept %v\n%s", dirs, returned.tail())
 	}
 }
+
+func TestLastingInboxKeepsItsDeadLetterOfAResult(t *testing.T) {
+	t.Parallel()
+	f := configureFarm(t)
+	f.results.options = append(f.results.options, "acknowledge: processed")
+	f.hub.startReady()
+	f.invite()
+	startProcess(t, filepath.Join(f.dir, "each.log"), relayBinary(t), nil, "each", f.results.dir, "--", "sh", "-c", "exit 65")
+	worker := f.startPool("work", "done", `cp "$1" "$2.out"`)
+	f.submit("bad")
+	f.wantFailedBatch(`"bad.out" has failed at done on hub`)
+	worker.stop()
+	if listed, err := f.hub.cli("dead", "ls"); err != nil || !strings.Contains(listed, "bad.out") {
+		t.Errorf("dead ls: %v\n%s", err, listed)
+	}
+}

@@ -90,6 +90,18 @@ func (ff *FailedFiles) Remove(ctx context.Context, match func(FailedFile) bool) 
 	return ff.change(ctx, match, ff.remove, keepsDeadLetters)
 }
 
+// GiveUp deletes all selected files without an operator's order. A lasting inbox therefore keeps its dead letter, which its
+// own operator may retry. A worker of an invitation has no such operator.
+func (ff *FailedFiles) GiveUp(ctx context.Context) error {
+	giveUp := func(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
+		if ff.uploader.routes().Table.InvitesWorkers(at.collector.cluster) {
+			return ff.remove(ctx, at, b, files)
+		}
+		return b.drop(ctx, files)
+	}
+	return ff.change(ctx, func(FailedFile) bool { return true }, giveUp, keepsDeadLetters)
+}
+
 func keepsDeadLetters(at *jobsAt) message.Text {
 	return message.Format("%s; it deletes its dead letters of these files when it returns", at.problem())
 }
