@@ -18,6 +18,17 @@ func (m *Mutex) Lock() {
 	m.held <- struct{}{}
 }
 
+// TryLock acquires the lock if it is free, and reports whether it was.
+func (m *Mutex) TryLock() bool {
+	m.create.Do(func() { m.held = make(chan struct{}, 1) })
+	select {
+	case m.held <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
 // Unlock releases the lock. It panics if the lock is not held.
 func (m *Mutex) Unlock() {
 	select {

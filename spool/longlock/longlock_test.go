@@ -25,3 +25,14 @@ func TestTimePassesWhileCallersWaitForAMutex(t *testing.T) {
 		}
 	})
 }
+
+func TestTryLockTakesOnlyAFreeMutex(t *testing.T) {
+	var m Mutex
+	if !m.TryLock() || m.TryLock() {
+		t.Fatal("exactly the first of two calls must succeed")
+	}
+	m.Unlock()
+	if !m.TryLock() {
+		t.Error("the lock is not free after Unlock")
+	}
+}

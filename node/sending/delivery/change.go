@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -13,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -72,7 +72,7 @@ func (u *Uploader) HasQueue(name string) bool {
 // handle gives access to a collector's queue or an unassigned queue.
 type handle struct {
 	files  *outbox.Queue
-	workMu *sync.Mutex
+	workMu *longlock.Mutex
 	wake   chan struct{}
 	queue  *queue // nil for an unassigned queue
 }

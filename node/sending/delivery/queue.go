@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -40,8 +41,8 @@ type queue struct {
 	searches *searches
 	recalls  *recalls
 
-	workMu sync.Mutex // held by the loop while it works; other holders must wake the loop afterwards
-	loadAt time.Time  // guarded by workMu: earliest time of the next load after a disk error
+	workMu longlock.Mutex // held by the loop while it works; other holders must wake the loop afterwards
+	loadAt time.Time      // guarded by workMu: earliest time of the next load after a disk error
 
 	mu        sync.Mutex // guards the fields below; never held across I/O
 	dir       *queueDir  // nil before the first file; set once, so it is read without mu afterwards

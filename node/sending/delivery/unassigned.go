@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -23,9 +23,9 @@ type unassignedQueue struct {
 	uploader *Uploader // chooses the collectors; its methods are at the end of this file
 	cluster  fsm.ClusterName
 	files    *outbox.Queue
-	wake     chan struct{} // capacity 1: a collector has capacity, or the table changed
-	workMu   sync.Mutex    // held while distributing; other holders must wake loop afterwards
-	fault    error         // last error moving files or making dead letters; guarded by Uploader.mu
+	wake     chan struct{}  // capacity 1: a collector has capacity, or the table changed
+	workMu   longlock.Mutex // held while distributing; other holders must wake loop afterwards
+	fault    error          // last error moving files or making dead letters; guarded by Uploader.mu
 	// inUse holds the files that another program has open until the end of a round, so that the files behind them
 	// move. inUseErr is the error of such a file. Both are guarded by workMu.
 	inUse    []outbox.Item
