@@ -132,6 +132,9 @@ func (u *Uploader) SetRoutes(r Routes) {
 	for _, q := range u.queues {
 		if !listed[q] { // the queue remains, and other collectors take the files that may be reassigned
 			q.updateCollector(func(c *collector) { c.unlist(r.Table.Clusters[q.cluster], now) })
+			if r.Table.InvitesWorkers(q.cluster) { // it may have been silent since the start
+				q.worker.assumeWorker()
+			}
 		}
 		q.configure(len(u.router.listed[q.cluster]), u.cfg.MaxLoaded/max(1, len(listed)), r.pauseOf(q.cluster, q.id))
 	}
