@@ -30,12 +30,13 @@ type balancer struct {
 
 // clusterView is a copy of what the router knows about a cluster.
 type clusterView struct {
-	listed, known []*queue
-	isLocal       map[fsm.CollectorID]bool
-	isModeOne     bool
-	unassigned    int  // the number of unassigned files
-	hasUnassigned bool // also if they are not counted yet
-	failoverAfter time.Duration
+	listed, known  []*queue
+	isLocal        map[fsm.CollectorID]bool
+	isModeOne      bool
+	invitesWorkers bool
+	unassigned     int  // the number of unassigned files
+	hasUnassigned  bool // also if they are not counted yet
+	failoverAfter  time.Duration
 }
 
 func (u *Uploader) clusterView(name fsm.ClusterName) clusterView {
@@ -44,11 +45,12 @@ func (u *Uploader) clusterView(name fsm.ClusterName) clusterView {
 	r := &u.router
 	cl := r.Table.Clusters[name]
 	view := clusterView{
-		listed:        r.listed[name],
-		known:         r.known[name],
-		isLocal:       r.RetainingHere,
-		isModeOne:     cl.Mode == fsm.ModeOne,
-		failoverAfter: patience(failoverAfterOf(cl)),
+		listed:         r.listed[name],
+		known:          r.known[name],
+		isLocal:        r.RetainingHere,
+		isModeOne:      cl.Mode == fsm.ModeOne,
+		invitesWorkers: r.Table.InvitesWorkers(name),
+		failoverAfter:  patience(failoverAfterOf(cl)),
 	}
 	if uq := r.unassigned[name]; uq != nil {
 		view.unassigned = uq.files.Len()

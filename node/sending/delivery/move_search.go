@@ -54,7 +54,8 @@ func (ss *searches) startLocked(files []*file, now time.Time) {
 // workers may have lost power together with the sender.
 func (s *search) run(until time.Time) {
 	q := s.queue
-	listed := q.uploader.clusterView(q.cluster).listed
+	cl := q.uploader.clusterView(q.cluster)
+	listed := cl.listed
 	s.workers = slices.DeleteFunc(slices.Clone(listed), func(w *queue) bool { return w == q })
 	if slices.Contains(listed, q) {
 		s.workers = append(s.workers, q)
@@ -67,7 +68,7 @@ func (s *search) run(until time.Time) {
 	}
 	byHolder := map[*queue][]*file{}
 	for i, f := range s.files {
-		holder := s.keepOneCopy(i)
+		holder := s.keepOneCopy(i, cl.invitesWorkers)
 		byHolder[holder] = append(byHolder[holder], f)
 	}
 	for holder, files := range byHolder {
@@ -147,18 +148,24 @@ func (s *search) bestCopy(file int) (best *queue, progress copyProgress) {
 	return best, progress
 }
 
-// keepOneCopy schedules the follow-ups that the earlier run has not sent, and returns the file's holder.
-func (s *search) keepOneCopy(file int) *queue {
-	best, _ := s.bestCopy(file)
+// keepOneCopy schedules the follow-ups that the earlier run has not sent, and returns the file's holder. With hasCaches,
+// any silent worker gets a removal, because it would run its copy when it returns. Caches hold few files, so that is cheap.
+func (s *search) keepOneCopy(file int, hasCaches bool) *queue {
+	best, bestProgress := s.bestCopy(file)
 	for n, w := range s.workers {
 		id := []spool.ID{s.queue.idAt(w, s.files[file].item.ID)}
 		progress := s.progressOf(n, file)
-		isSilentDonor := w == s.queue && s.states[n] == nil
+		isSilent := s.states[n] == nil
 		switch {
 		case w == best && progress == copyWithdrawn:
 			w.worker.addFollowUps(spool.WorkerRestore, id)
-		case w != best && (progress != copyMissing || isSilentDonor):
+		case w == best:
+		case progress != copyMissing, isSilent && w == s.queue:
 			w.worker.addFollowUps(spool.WorkerRemove, id)
+		case isSilent && hasCaches:
+			if bestProgress != copyMissing || s.queue.isIntact(s.queue.env.ctx, s.files[file].item) {
+				w.worker.addFollowUps(spool.WorkerRemove, id)
+			}
 		}
 	}
 	return best
