@@ -270,6 +270,21 @@ func TestRecordOfAProcessedJobOutlastsARestart(t *testing.T) {
 	})
 }
 
+// A stopping worker would leave before its sender knows the outcome.
+func TestJobIsCountedWhileItsResultLeaves(t *testing.T) {
+	testWork(t, withOutbox(t), func(t *testing.T, b *workBench) {
+		b.upload("a")
+		pass(benchJobTime)
+		b.beforeOutputCheck = func() {
+			b.must(os.Remove(filepath.Join(b.cfg.Out, "a")))
+			pass(moment)
+		}
+		if jobs, err := b.role.countJobs("node"); err != nil || jobs == (Jobs{}) {
+			t.Errorf("got %+v, %v", jobs, err)
+		}
+	})
+}
+
 func TestOutcomeIsUnconfirmedUntilItsRelease(t *testing.T) {
 	testWork(t, nil, func(t *testing.T, b *workBench) {
 		want := func(when string, unreleased int) {

@@ -189,6 +189,7 @@ func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
 	jobs.Unfinished = left.unread + left.taken
 	keys := r.outcomes.all()
 	states, err := r.inbox.Load().StatesWithOutputs(keys)
+	pending := 0
 	for i, p := range states {
 		returns := r.outcomes.returnsOf(keys[i])
 		switch {
@@ -200,7 +201,10 @@ func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
 			jobs.Sending++
 		case p.State.Final(), p.State == spool.ProcessingFailed:
 			jobs.Unreported++
+		case p.State == spool.ProcessingPending:
+			pending++
 		}
 	}
+	jobs.Unfinished = max(jobs.Unfinished, pending) // a job whose results leave during the count is only pending
 	return jobs, err
 }
