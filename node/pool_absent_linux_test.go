@@ -258,3 +258,15 @@ func TestWaitEndsIfAMarkerWaitsForAnEntryThatCannotBeSent(t *testing.T) {
 		}
 	})
 }
+
+func TestFileDoesNotExpireWhileItsPoolHasNoWorker(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, "hub")
+		f.hub.setSource(`spool: out, nexthop: 'split(name, ".")[0]'`, "spool: out, max_age: 1m")
+		f.submit(1)
+		time.Sleep(5 * time.Minute)
+		f.startWorkers("w1")
+		f.awaitResults(time.Minute)
+	})
+}

@@ -17,6 +17,7 @@ type router struct {
 	listed     map[fsm.ClusterName][]*queue // the queues of each cluster's collectors, in the order of the table
 	unassigned map[fsm.ClusterName]*unassignedQueue
 	balancers  map[fsm.ClusterName]*balancer // of the clusters in which a worker has responded
+	hasMaxAge  bool                          // a claim starts the age at which a file expires
 
 	// The remaining fields matter only for an ordered outbox; see chooseInOrder.
 	ordered   bool
@@ -72,7 +73,8 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 // format version 1. Such a file may also go to draining collectors. It is never unassigned, because it keeps
 // its id only while it stays in one queue.
 func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
-	if !old && !r.ordered && r.AwaitsWorker(cl.Name) {
+	mayWaitUnassigned := !old && !r.ordered && !r.hasMaxAge
+	if mayWaitUnassigned && r.AwaitsWorker(cl.Name) {
 		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, intake.Reason{}
 	}
 	if len(cl.Collectors) == 0 {

@@ -63,6 +63,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 		router: router{
 			unassigned: map[fsm.ClusterName]*unassignedQueue{},
 			known:      map[fsm.ClusterName][]*queue{},
+			hasMaxAge:  cfg.MaxAge > 0,
 			ordered:    ob.Ordered(),
 			outboxKey:  ob.SpoolID().String(),
 			balancers:  map[fsm.ClusterName]*balancer{},
