@@ -126,8 +126,8 @@ func TestCancelTakesOnlyAJobThatHasNotBegun(t *testing.T) {
 			t.Errorf("the running job is %s", job.State)
 		}
 		b.restart()
-		if job := b.act(spool.JobCancel, "a"); job.State != spool.ProcessingUnknown {
-			t.Errorf("the asking job is %s", job.State)
+		if job := b.act(spool.JobCancel, "a"); job.State != spool.ProcessingUnknown || len(b.dropped) != 1 {
+			t.Errorf("the asking job is %s, and %d deletions are complete", job.State, len(b.dropped))
 		}
 		pass(2 * senderPatience)
 		b.wantRuns("a")

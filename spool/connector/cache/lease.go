@@ -58,10 +58,6 @@ type leases struct {
 func (j *Jobs) AwaitSend(ctx context.Context, id spool.TrackingID) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	isDone := j.done[id] || j.doneBefore[id]
-	if isDone && j.jobs[id] == nil { // no sender asks for the job any more
-		return nil
-	}
 	return j.awaitLeaseLocked(ctx, j.jobLocked(id), toSend)
 }
 
