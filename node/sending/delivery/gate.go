@@ -38,5 +38,6 @@ func wasGated(err error) bool { return errors.Is(err, errGated) }
 func (t *triage) delayGated(f *file) {
 	f.code = codeGated
 	f.reason = errGated.Error()
+	f.standIn.retryAt = t.now.Add(gatePause) // a request to a stand-in also takes delayed files
 	t.schedule.Delay(f, t.now.Add(gatePause))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -55,6 +56,18 @@ func TestGatedResultDelaysOnlyItselfAndIsNoFailure(t *testing.T) {
 		b.wantHas("a", "fresh", "old", "plain")
 		b.stop()
 	})
+}
+
+// The queue would otherwise offer the result to the stand-in again and again, without any pause.
+func TestGatedResultWaitsForAStandInToo(t *testing.T) {
+	now := time.Now()
+	f := newFile(outbox.Item{}, now)
+	f.enterDoubt(now.Add(-time.Hour))
+	tr := &triage{schedule: schedule.New[*file](schedule.Config{}), now: now}
+	tr.delayGated(f)
+	if f.isDueForStandIn(time.Minute, now) || !f.isDueForStandIn(time.Minute, now.Add(gatePause)) {
+		t.Errorf("the result is due at %s", f.standIn.retryAt)
+	}
 }
 
 func TestWithdrawalSelectsOneOfTwoFilesWithTheSameName(t *testing.T) {
