@@ -66,6 +66,9 @@ func (s *standIns) startRequest() {
 	if len(due) == 0 {
 		return
 	}
+	if q.uploader.clusterView(q.cluster).invitesWorkers { // a restart must search for the jobs, as after a move
+		q.dir.files.RecordMoved(itemsOf(due))
+	}
 	standIn := q.uploader.queueOf(q.cluster, id)
 	r, ok := standIn.standInFor(q.dir, due, period)
 
