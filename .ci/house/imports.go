@@ -48,9 +48,9 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/instance": {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/launch":   {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
-	"cmd/bucket-relay/internal/work": {
+	"cmd/bucket-relay/internal/work": { // only a test imports disktest
 		"cmd/bucket-relay/internal/setup", "cmd/bucket-relay/internal/setup/launch", "node", "httpapi", "=spool", "=spool/inbox",
-		"spool/connector/each", "fsm",
+		"spool/connector/each", "spool/disk/disktest", "fsm",
 	},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.

@@ -15,4 +15,9 @@
 //
 // A worker that may hold the only copy of a file skips the last step. The next worker that starts with the same
 // invitation and parent directory takes the directory over, as it does after a kill.
+//
+// # Tests
+//
+// TestSenderOwnsEveryJob runs a member and pools of these workers in simulated time, with seeded jobs and faults. Only
+// the command is replaced. simulation_properties_linux_test.go has the checks, and the exceptions that they allow.
 package work

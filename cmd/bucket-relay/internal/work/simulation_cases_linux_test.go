@@ -1,0 +1,102 @@
+package work
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+)
+
+// These cases are rare in the seeded scenarios. The farm checks the same properties in them.
+
+// awaitRun waits until the run with a number has begun, and returns its machine.
+func (f *farm) awaitRun(number int) *machine {
+	f.t.Helper()
+	nodetest.Eventually(f.t, fmt.Sprint("run ", number), func() (bool, string) { return len(f.hosts()) > number, "" })
+	host := f.hosts()[number]
+	return f.machines[slices.IndexFunc(f.machines, func(m *machine) bool { return m.host == host })]
+}
+
+// hosts returns the host of each run.
+func (f *farm) hosts() (hosts []string) {
+	f.update(func() {
+		for _, r := range f.runs {
+			hosts = append(hosts, r.host)
+		}
+	})
+	return hosts
+}
+
+func TestRetryGoesToAnotherWorkerAndCountsAsAnAttempt(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 2)
+		f.submit(failing, time.Second)
+		f.awaitOutcomes(5 * time.Minute)
+		if hosts := f.hosts(); len(hosts) != tries || hosts[0] == hosts[1] {
+			t.Errorf("the job has run on %v", hosts)
+		}
+	})
+}
+
+func TestReturningWorkerLeavesItsOldJobsAlone(t *testing.T) {
+	t.Parallel()
+	for _, absence := range []fault{{resumes, 2 * lease}, {sleeps, 2 * lease}, {sleeps, longSleep}} {
+		simnet.Run(t, fmt.Sprint(absence.kind, " for ", absence.lasts), func(t *testing.T) {
+			f := newFarm(t, 1, 2)
+			for range 4 {
+				f.submit(healthy, 3*time.Second)
+			}
+			f.awaitRun(0).faults <- absence
+			f.awaitOutcomes(absence.lasts)
+			f.restartHub(true, time.Second)
+			time.Sleep(absence.lasts)
+			f.awaitAllOK(3 * time.Minute)
+		})
+	}
+}
+
+// The restarted sender cannot know that the job has moved to the silent worker.
+func TestWorkerThatMissesTheSearchOfItsSenderDeletesTheJob(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 2)
+		j := f.submit(failing, 3*time.Second)
+		f.awaitRun(1).faults <- fault{resumes, 3 * time.Minute}
+		f.restartHub(false, time.Second)
+		f.awaitOutcomes(5 * time.Minute)
+		f.remove(j)
+		f.awaitAllOK(5 * time.Minute)
+	})
+}
+
+func TestJobOfAWorkerThatNeverRespondsToARestartedSenderIsNotStranded(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1)
+		f.submit(healthy, 3*time.Second)
+		f.awaitRun(0).faults <- fault{isReplaced, longSleep}
+		f.restartHub(false, time.Second)
+		f.awaitOutcomes(2 * longSleep)
+	})
+}
+
+// After the first restart, the job is in doubt at its dead worker, and goes to a stand-in.
+func TestRestartedSenderFindsAJobAtAStandIn(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 2)
+		j := f.submit(failing, 5*time.Second)
+		f.awaitRun(0).faults <- fault{isReplaced, longSleep}
+		f.restartHub(false, time.Second)
+		time.Sleep(lease)
+		f.awaitRun(1)
+		time.Sleep(6 * time.Second)
+		f.restartHub(true, time.Second)
+		f.cancel(j)
+		time.Sleep(2 * patience)
+	})
+}
