@@ -109,10 +109,22 @@ func (d diagnosis) unlisted() spool.Condition {
 	if d.files == 0 {
 		return spool.Condition{Status: spool.StatusOK, Reason: "the inbox is no longer registered"}
 	}
+	if d.isHandingOver() {
+		return spool.Waiting(spool.CodeRetrying, message.Format("%s has left, and its jobs go to the other workers", d.collector()),
+			message.Format("if this persists, check the workers of cluster %s", message.Cluster(q.cluster)))
+	}
 	c := spool.Stuck(spool.CodeStranded, message.Format("%s is not registered in cluster %s", d.collector(), q.cluster),
 		message.Format("the files are kept; add an inbox to cluster %s", message.Cluster(q.cluster)))
 	c.Since = q.collector.unlistedSince
 	return c
+}
+
+// isHandingOver reports whether a search or a request has all loaded files of a worker in a pool.
+func (d diagnosis) isHandingOver() bool {
+	for range d.q.schedule.Waiting() {
+		return false
+	}
+	return d.q.loaded > 0 && d.q.collector.mode == fsm.ModeOne && d.q.worker.isWorker()
 }
 
 // failing describes a collector whose breaker is open. Queued files are stuck if the collector is

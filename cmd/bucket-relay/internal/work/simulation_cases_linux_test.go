@@ -100,3 +100,18 @@ func TestRestartedSenderFindsAJobAtAStandIn(t *testing.T) {
 		time.Sleep(2 * patience)
 	})
 }
+
+// The job is in the queue of a worker that has left, and the search for it waits for a silent worker.
+func TestSearchForAJobRaisesNoAlarm(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 2)
+		f.submit(failing, 4*time.Second)
+		first, second := f.awaitRun(0), f.awaitRun(1)
+		first.faults <- fault{getsSIGTERM, restartDelay}
+		time.Sleep(3 * time.Second)
+		second.faults <- fault{isReplaced, 2 * lease}
+		f.restartHub(false, time.Second)
+		f.awaitOutcomes(5 * time.Minute)
+	})
+}
