@@ -66,7 +66,11 @@ func newScenario(seed uint64) scenario {
 func TestSenderOwnsEveryJob(t *testing.T) {
 	tier.Quick(t, "Every job ends")
 	tier.NoRace(t)
-	for seed := range tier.Sample[uint64](t, 2, 30) {
+	seeds := tier.Sample[uint64](t, 2, 30)
+	if tier.IsQuickRun(t) {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, newScenario(seed).run)

@@ -310,13 +310,16 @@ func (m *machine) removeDeadLetters() {
 	m.farm.logf("%d dead letters are removed on %s", changed.Files, m.host)
 }
 
-// problem returns "" if the worker is healthy, and has nothing left of any job.
+// problem returns "" if the worker is healthy, and has nothing left of any job. A worker whose last jobs have all failed
+// says so until a job succeeds there.
 func (m *machine) problem() string {
 	p := m.process.Load()
 	if p == nil {
 		return "no worker runs"
 	}
-	if status := p.node.Status(); status.Status != httpapi.StatusOK {
+	status := p.node.Status()
+	awaitsTrial := status.Status == httpapi.StatusWaiting && strings.Contains(status.Why, "keeps failing")
+	if status.Status != httpapi.StatusOK && !awaitsTrial {
 		return fmt.Sprintf("%+v", status.Standing)
 	}
 	if jobs, err := p.node.Worker().Jobs(); err != nil || jobs.Unfinished+jobs.Sending+jobs.Withdrawn > 0 {
