@@ -79,7 +79,7 @@ func (r *rig) cancelUnread(files ...string) {
 func (r *rig) changeCTime(name string, mode os.FileMode) {
 	dir, err := disk.Open(r.src)
 	r.must(err)
-	defer dir.Close()
+	defer func() { r.must(dir.Close()) }()
 	before, err := dir.Stat(name)
 	r.must(err)
 	for now := before; now.CTime.Equal(before.CTime); {
