@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -198,11 +201,20 @@ func hasUnclaimedDead(jobs *cache.Jobs, inbox string) bool {
 	if jobs.AwakeFor() < deadLetterDelay {
 		return false
 	}
-	err := each.DeadLetters{Inbox: inbox}.Each(context.Background(), func(d each.Dead) error {
-		if time.Since(d.At).Abs() >= deadLetterDelay {
+	letters := each.DeadLetters{Inbox: inbox}
+	err := letters.Each(context.Background(), func(d each.Dead) error {
+		age := time.Since(d.At).Abs()
+		if age >= deadLetterDelay && !isOrphanedResult(jobs, letters.Tag(d), age) {
 			return fs.SkipAll
 		}
 		return nil
 	})
 	return err != nil // also if the dead letters cannot be read
+}
+
+// isOrphanedResult reports whether a dead letter is the result of an earlier pool, whose worker does not ask for it. The
+// first sender repeats the job of such a worker, and reports the next failure itself.
+func isOrphanedResult(jobs *cache.Jobs, tag string, age time.Duration) bool {
+	isAskedFor := jobs.WasRenewedWithin(spool.TrackingIDOf(tag), min(age, retry.AwaitMetered.Limit()))
+	return strings.Contains(tag, spool.OnwardTag) && !isAskedFor
 }

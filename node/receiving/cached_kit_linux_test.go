@@ -193,6 +193,9 @@ func (b *workBench) upload(names ...string) {
 	for _, name := range names {
 		req := httptest.NewRequest(http.MethodPut, "/"+name, strings.NewReader("job"))
 		req.Header.Set("Idempotency-Key", `"`+b.key(name)+`"`)
+		if strings.HasSuffix(name, ".result") {
+			req.Header.Set("Relay-File-Seed", strings.Repeat("0", 32))
+		}
 		response := httptest.NewRecorder()
 		transfer.NewCollector(transfer.CollectorConfig{
 			ID:       "c1",

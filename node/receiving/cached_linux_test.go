@@ -313,27 +313,40 @@ func TestOutcomeIsUnconfirmedUntilItsRelease(t *testing.T) {
 	})
 }
 
+func (b *workBench) wantAlarm(when string, isAlarm bool) {
+	b.t.Helper()
+	b.role.refreshEach()
+	var causes string
+	for _, issue := range b.role.each.status.Load().issues(b.role.subject(), "in") {
+		causes += issue.Cause
+	}
+	if strings.Contains(causes, causeDeadLetters) != isAlarm {
+		b.t.Errorf("%s, the issues are %q", when, causes)
+	}
+}
+
 func TestDeadLetterRaisesAnAlarmOnlyIfItsSenderLeavesIt(t *testing.T) {
 	testWork(t, nil, func(t *testing.T, b *workBench) {
-		want := func(when string, isAlarm bool) {
-			t.Helper()
-			b.role.refreshEach()
-			var causes string
-			for _, issue := range b.role.each.status.Load().issues(b.role.subject(), "in") {
-				causes += issue.Cause
-			}
-			if strings.Contains(causes, causeDeadLetters) != isAlarm {
-				t.Errorf("%s, the issues are %q", when, causes)
-			}
-		}
 		b.upload("bad")
 		pass(benchJobTime)
-		want("after the failure", false)
+		b.wantAlarm("after the failure", false)
 		pass(deadLetterDelay)
-		want("later", true)
+		b.wantAlarm("later", true)
 		b.restart()
-		want("after a start", false)
+		b.wantAlarm("after a start", false)
 		pass(deadLetterDelay)
-		want("later", true)
+		b.wantAlarm("later", true)
+	})
+}
+
+func TestResultOfAnEarlierPoolRaisesAnAlarmOnlyWhileItsSenderAsks(t *testing.T) {
+	testWork(t, nil, func(t *testing.T, b *workBench) {
+		b.upload("bad.result")
+		pass(benchJobTime + deadLetterDelay)
+		b.wantAlarm("without a query", false)
+		b.wantState("bad.result", spool.ProcessingFailed)
+		b.wantAlarm("after a query", true)
+		pass(time.Hour)
+		b.wantAlarm("when the sender has gone", false)
 	})
 }

@@ -186,6 +186,9 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 	jobs := at.actOrDefer(ctx, spool.JobCancel, b.idsOf(b.files))
 	var running []*retainedFile
 	for i, report := range jobs {
+		if report.State == spool.ProcessingFailed && b.jobs[i].IsCancelled { // it was running, and the next query drops it
+			jobs[i].State = spool.ProcessingRunning
+		}
 		if report.State == spool.ProcessingRunning {
 			running = append(running, b.files[i])
 		}

@@ -61,6 +61,14 @@ func (j *Jobs) AwaitSend(ctx context.Context, id spool.TrackingID) error {
 	return j.awaitLeaseLocked(ctx, j.jobLocked(id), toSend)
 }
 
+// WasRenewedWithin reports whether the sender of a job has named it within the last d.
+func (j *Jobs) WasRenewedWithin(id spool.TrackingID, d time.Duration) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	job := j.jobs[id]
+	return job != nil && !job.lease.renewedAt.IsZero() && j.elapsed(job.lease.renewedAt) < d
+}
+
 // AwakeFor returns the time since the start or the last suspension. Senders may not have reached the worker before.
 func (j *Jobs) AwakeFor() time.Duration {
 	j.mu.Lock()

@@ -119,6 +119,17 @@ func (l *deadListing) refresh(dead disk.Dir) (*deadListing, error) {
 	})
 }
 
+// Tag returns the tag of a dead letter, or "" if it cannot be read.
+func (a DeadLetters) Tag(letter Dead) string {
+	d, err := a.open()
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = d.close() }() // only read
+	tag, _ := readTagOrPlaceholder(d.dead, letter.entry())
+	return tag
+}
+
 // eachEntry visits the entries of dead/, or only the entries that a DeadIndex has selected.
 func (a DeadLetters) eachEntry(dead disk.Dir, visit func(disk.Entry) error) error {
 	if a.entries == nil {

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,7 +25,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
@@ -360,11 +358,9 @@ func (f *farm) awaitOutcomes(limit time.Duration) {
 	}
 }
 
-// awaitAllOK waits until no node has a problem, and no worker has a job. A replaced worker of the first pool is a sender
-// that is gone. Nothing takes over the failures of its results, so their alarms need a command in the second pool.
+// awaitAllOK waits until no node has a problem, and no worker has a job.
 func (f *farm) awaitAllOK(limit time.Duration) {
 	f.t.Helper()
-	hasGoneSender := slices.ContainsFunc(f.machines, func(m *machine) bool { return m.pool == 0 && m.hasLostDisk.Load() })
 	nodetest.Within(f.t, limit, "a farm without problems", func() (bool, string) {
 		await.Sleep(f.t.Context(), time.Second)
 		var problems []string
@@ -375,9 +371,6 @@ func (f *farm) awaitAllOK(limit time.Duration) {
 			problem := m.problem()
 			if problem != "" {
 				problems = append(problems, m.host+": "+problem)
-			}
-			if m.pool > 0 && hasGoneSender && strings.Contains(problem, string(spool.CodeDeadLetters)) {
-				m.removeDeadLetters()
 			}
 		}
 		return len(problems) == 0, strings.Join(problems, "\n")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -32,8 +31,7 @@ type machine struct {
 	process  atomic.Pointer[process] // nil between two processes
 	isAsleep atomic.Bool
 	// isReplaced says that the machine loses its disk when a job kills it.
-	isReplaced  atomic.Bool
-	hasLostDisk atomic.Bool
+	isReplaced atomic.Bool
 }
 
 // process is one run of the command work.
@@ -174,7 +172,6 @@ func (m *machine) suffer(ctx context.Context, p *process, fault fault) {
 		f.kill(m.host, m.dir, func() { m.abort(p) })
 		if fault.kind == isReplaced {
 			m.removeAll("*")
-			m.hasLostDisk.Store(true)
 		}
 		await.Sleep(ctx, fault.lasts)
 		f.reconnect(m.host)
@@ -288,26 +285,6 @@ func variable(a command.Attempt, name string) string {
 func (m *machine) isBusy() bool {
 	p := m.process.Load()
 	return p != nil && p.running.Load() == int64(m.farm.slots)
-}
-
-// removeDeadLetters follows the remedy for the failed jobs of a sender that is gone.
-func (m *machine) removeDeadLetters() {
-	p := m.process.Load()
-	if p == nil {
-		return
-	}
-	client, err := httpapi.NewClientWith(httpapi.Access{
-		From: m.farm.Host(m.host).Machine(),
-		LocalToken: func(context.Context, string) string {
-			token, _ := os.ReadFile(filepath.Join(p.dir.data(), "local.token")) // the request then fails
-			return strings.TrimSpace(string(token))
-		},
-	}, p.node.Addr())
-	m.farm.must(err)
-	defer client.Close()
-	changed, err := client.RemoveDeadAll(m.farm.t.Context(), httpapi.DeadFilter{})
-	m.farm.must(err)
-	m.farm.logf("%d dead letters are removed on %s", changed.Files, m.host)
 }
 
 // problem returns "" if the worker is healthy, and has nothing left of any job. A worker whose last jobs have all failed
