@@ -186,3 +186,22 @@ func TestLastingInboxKeepsItsDeadLetterOfAResult(t *testing.T) {
 		t.Errorf("dead ls: %v\n%s", err, listed)
 	}
 }
+
+func TestCancelCountsAJobWhoseResultIsAtTheNextPool(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t)
+	second := f.startPool("second", "done", `echo begun >&2; until [ -e "$0/go" ]; do sleep 0.05; done; exit 65`)
+	first := f.startPool("work", "second", `cp "$1" "$2.one"`)
+	f.submit("job")
+	second.awaitOutput("begun")
+	first.awaitOutput("job: done")
+	if text, err := f.hub.cli("queue", "drop", "work", "--cancel", "--yes"); err != nil || !strings.Contains(text, "1 is running") {
+		t.Errorf("cancel: %v\n%s", err, text)
+	}
+	f.writeFile(filepath.Join(f.dir, "go"), "")
+	first.stop()
+	second.stop()
+	if text, err := f.hub.cli("dead", "ls", "--workers"); err != nil || strings.Contains(text, "exit-65") {
+		t.Errorf("the cancelled job has failed: %v\n%s", err, text)
+	}
+}

@@ -126,7 +126,7 @@ func (d diagnosis) keepsRoutingKeys() spool.Condition {
 func (h *holder) condition() spool.Condition {
 	var c spool.Condition
 	switch e := h.failure; {
-	case h.failures >= reportedFailures:
+	case h.failures >= reportedFailures && len(h.files) > h.settled: // no query would end the report
 		c = spool.Waiting(spool.CodeRetained, message.Format("cannot ask %s whether the delivered files are processed: %s", h.name(), e.Cause()),
 			message.Format("if this persists, check %s and the network path to it; %s", h.name(), h.fateOfFiles())).WithCause("queries")
 		c.Since = h.failingSince

@@ -32,7 +32,7 @@ type Withdrawn struct {
 	Waiting int // dropped at their collectors
 	// Deferred counts the files that the sender has dropped, and whose collectors have not responded yet.
 	Deferred int
-	Running  int // stay retained until they finish
+	Running  int // stay retained until they finish, and their results have left
 	Failed   int // stay retained, because they are dead letters
 	Left     int // wait at their collectors, and could not be dropped
 	// Notes explains Deferred and Left.
@@ -189,13 +189,18 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 		if report.State == spool.ProcessingFailed && b.jobs[i].IsCancelled { // it was running, and the next query drops it
 			jobs[i].State = spool.ProcessingRunning
 		}
-		if report.State == spool.ProcessingRunning {
+		if isUnderWay(report.State) {
 			running = append(running, b.files[i])
 		}
 	}
 	b.change(running, job.Job.Cancel)
 	_, err := b.drop(ctx, w.classify(at, b.files, jobs))
 	return err
+}
+
+// isUnderWay reports whether a job is running, or has results that are on their way.
+func isUnderWay(state spool.ProcessingState) bool {
+	return state == spool.ProcessingRunning || state == spool.ProcessingOutputPending
 }
 
 // classify counts files by the response of their holder, which is nil after a failure. It returns the files to drop.
@@ -216,7 +221,7 @@ func (w *withdrawer) classify(at *jobsAt, files []*retainedFile, jobs []spool.Jo
 		case isGone(job.State), w.DryRun && job.State == spool.ProcessingPending:
 			r.Waiting++
 			dropped = append(dropped, files[i])
-		case job.State == spool.ProcessingRunning:
+		case isUnderWay(job.State):
 			r.Running++
 		case job.State == spool.ProcessingFailed:
 			r.Failed++
@@ -292,7 +297,7 @@ func (w *withdrawer) discardInDoubt(
 		asked[collector] = at
 		for i, report := range at.actOrDefer(ctx, spool.JobCancel, ids) {
 			switch report.State {
-			case spool.ProcessingRunning:
+			case spool.ProcessingRunning, spool.ProcessingOutputPending:
 				running++
 			case spool.ProcessingFailed:
 				failed[ownIDs[i]] = true

@@ -13,7 +13,8 @@ import (
 // turns the input into a dead letter, and only then removes the input's outputs. In the other order, the runner would
 // take them for delivered.
 
-// codeResultFailed replaces a Why.Code that would make the dead letter of the input behave differently.
+// codeResultFailed is the code in the note of such an input. It also replaces a Why.Code that would make the dead letter
+// behave differently.
 const codeResultFailed = "result-failed"
 
 // AwaitsOutput reports whether an input is pending until its outputs have left the outbox. That holds from before its
@@ -52,6 +53,6 @@ func FailOutput(inbox string, id spool.TrackingID, why Why) (err error) {
 		if err := s.addPlaceholder(spool.TrackingTag+string(id), n.path, why); err != nil {
 			return err
 		}
-		return writeNote(notes, string(id), note{kind: noteFailed, detail: why.Code})
+		return writeNote(notes, string(id), note{kind: noteFailed, detail: codeResultFailed})
 	})
 }

@@ -26,7 +26,7 @@ func TestInputWhoseOutputHasFailedStaysFailedWithoutTheOutput(t *testing.T) {
 	w.awaitState(other, "processed")
 	mustSucceed(t, FailOutput(w.in, other.ID, why)) // too late
 	w.wantState(other, "processed")
-	w.wantState(failed, "failed: exit code 65")
+	w.wantState(failed, "failed: a result has failed later")
 	var dead []Dead
 	mustSucceed(t, DeadLetters{Inbox: w.in}.Each(t.Context(), func(d Dead) error {
 		dead = append(dead, d)

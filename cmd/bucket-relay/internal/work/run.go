@@ -110,11 +110,22 @@ func (w *worker) work(ctx, kill context.Context) error {
 	})
 	err := each.Run(ctx, kill, w.eachConfig(func() {
 		watching.Wait()
+		defer time.AfterFunc(quietStop, w.explainWait).Stop()
 		w.unsettled = w.node.Worker().Settle(kill, time.Now().Add(w.cfg.FlushTimeout))
 	}))
 	stop()
 	watching.Wait()
 	return errors.Join(err, fatal)
+}
+
+// quietStop is how long a stop may take before the worker says what it waits for.
+const quietStop = 5 * time.Second
+
+func (w *worker) explainWait() {
+	if jobs, err := w.node.Worker().Jobs(); err == nil && jobs.Sending > 0 {
+		w.cfg.Notify(fmt.Sprintf("waiting up to %s (--flush-timeout) until the results are delivered, or processed by the next pool (jobs: %d)",
+			w.cfg.FlushTimeout, jobs.Sending))
+	}
 }
 
 func (w *worker) eachConfig(linger func()) each.Config {

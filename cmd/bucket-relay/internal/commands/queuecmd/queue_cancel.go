@@ -20,8 +20,8 @@ it: the unsent files, the files of a copied directory that are not staged yet,
 and the files that wait at workers or other inboxes with 'processed'. Running
 jobs finish, and failed jobs stay. It needs no worker. A copied file is sent
 again only after a 'resend' or a change of its content. An inbox that is off
-drops its files when it returns, unless this node restarts first. Its consumer
-may begin some before that. The exit code is 1 if waiting files remain.`
+drops its files when it returns. A consumer other than 'work' may begin some
+before that. The exit code is 1 if waiting files remain.`
 
 // cancelFlags are the flags with which queue drop cancels the jobs for a cluster.
 type cancelFlags struct {
