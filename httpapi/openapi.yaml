@@ -492,7 +492,7 @@ paths:
       operationId: withdrawJobs
       tags: [node]
       x-right: operate
-      summary: Cancel the node's jobs for a cluster, also those that wait at workers
+      summary: Cancel the node's jobs for a cluster, also the jobs that wait at workers
       parameters:
         - { $ref: '#/components/parameters/Node' }
       requestBody:

@@ -55,7 +55,7 @@ func (n *Node) dropResults(ctx context.Context, ids []spool.TrackingID) error {
 }
 
 // heldJobs implements receiving.Config.HeldJobs. Workers that send to their own pool hold no jobs, because their results
-// would wait for the room that they take.
+// would wait for the capacity that they take.
 func (n *Node) heldJobs() int {
 	for _, u := range n.cfg.Uploaders {
 		if slices.Contains(u.Nexthop.Clusters(), n.cfg.Collectors[0].Cluster) {

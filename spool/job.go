@@ -23,7 +23,7 @@ const (
 	// JobIsolate precedes the upload of jobs that may have stopped earlier workers. The worker runs nothing beside such
 	// a job, and begins it only after JobProgress has reported it as running.
 	JobIsolate WorkerAction = "isolate"
-	// JobRelease tells a draining worker that an outbox has recorded all its outcomes and has taken its other jobs
+	// JobRelease confirms to a draining worker that an outbox has recorded all its outcomes and has taken its other jobs
 	// back. It names the outbox by one idempotency key.
 	JobRelease WorkerAction = "release"
 )

@@ -123,7 +123,7 @@ type abandoner struct {
 	index       each.DeadIndex
 }
 
-// abandon durably deletes jobs. removeWaiting must delete those that are unread, withdrawn or await a retry.
+// abandon durably deletes jobs. removeWaiting must delete the jobs that are unread, withdrawn or await a retry.
 func (a *abandoner) abandon(keys []string, removeWaiting func() error) error {
 	ids, err := inbox.TrackingIDs(keys)
 	if err != nil || len(ids) == 0 {

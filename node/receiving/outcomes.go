@@ -29,8 +29,8 @@ type openOutcomes struct {
 	// returned counts, by bare key, how often a sender has tried to take a file and has left it here. A sender does that if its
 	// own copy is damaged.
 	returned map[string]int
-	// told has the time at which each outbox was last told an outcome, until it sends [spool.JobRelease].
-	told map[spool.SpoolID]time.Time
+	// reportedAt has the time at which an outcome was last reported to each outbox, until it sends [spool.JobRelease].
+	reportedAt map[spool.SpoolID]time.Time
 }
 
 func (o *openOutcomes) published(p inbox.Publication) {
@@ -59,22 +59,22 @@ func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
 		key := spool.BareKey(keys[i])
 		isNewFailure := p.State == spool.ProcessingFailed && o.keys[key] != "" // a sender keeps asking for a failed job
 		if p.State.Final() || isNewFailure {
-			o.tellLocked(key)
+			o.reportLocked(key)
 		}
 		delete(o.keys, key)
 		delete(o.returned, key)
 	}
 }
 
-func (o *openOutcomes) tellLocked(key string) {
+func (o *openOutcomes) reportLocked(key string) {
 	id, err := spool.ParseID(key)
 	if err != nil { // no other sender repeats a job
 		return
 	}
-	if o.told == nil || len(o.told) >= maxOpenOutcomes {
-		o.told = map[spool.SpoolID]time.Time{}
+	if o.reportedAt == nil || len(o.reportedAt) >= maxOpenOutcomes {
+		o.reportedAt = map[spool.SpoolID]time.Time{}
 	}
-	o.told[id.Spool] = time.Now()
+	o.reportedAt[id.Spool] = time.Now()
 }
 
 // released records that the outboxes of the keys have received all outcomes.
@@ -83,7 +83,7 @@ func (o *openOutcomes) released(keys []string) {
 	defer o.mu.Unlock()
 	for _, key := range keys {
 		if id, err := spool.ParseID(spool.BareKey(key)); err == nil {
-			delete(o.told, id.Spool)
+			delete(o.reportedAt, id.Spool)
 		}
 	}
 }
@@ -92,8 +92,8 @@ func (o *openOutcomes) released(keys []string) {
 func (o *openOutcomes) countUnreleased() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	maps.DeleteFunc(o.told, func(_ spool.SpoolID, at time.Time) bool { return time.Since(at) >= ReportTime })
-	return len(o.told)
+	maps.DeleteFunc(o.reportedAt, func(_ spool.SpoolID, at time.Time) bool { return time.Since(at) >= ReportTime })
+	return len(o.reportedAt)
 }
 
 func isUnfinished(p spool.Processing) bool {
@@ -153,7 +153,7 @@ type Jobs struct {
 	Unreported int // have ended, and their senders have not asked yet
 	Withdrawn  int // their senders are taking them back
 	Returned   int // their senders could not take them back, so this may be their only intact copy
-	// Unreleased counts outboxes, not files. Each was told an outcome within ReportTime, and has not confirmed it.
+	// Unreleased counts outboxes, not files. Each has got an outcome within ReportTime, and has not confirmed it.
 	Unreleased int
 }
 
@@ -173,7 +173,7 @@ func (in *Inboxes) Jobs() (total Jobs, _ error) {
 		total.Unreported += jobs.Unreported
 		total.Withdrawn += jobs.Withdrawn
 		total.Returned += jobs.Returned
-		if r.cache != nil { // last, so that an outcome that is told meanwhile is not missed
+		if r.cache != nil { // last, so that an outcome that is reported meanwhile is not missed
 			total.Unreleased += r.outcomes.countUnreleased()
 		}
 	}

@@ -38,7 +38,7 @@ func (p *commandPools) list() []fsm.ClusterName {
 	return slices.Collect(maps.Keys(p.commands))
 }
 
-// treatAsPools lets the outboxes queue files for those of the clusters that lack a worker, until the caller calls end.
+// treatAsPools lets the outboxes queue files for the named clusters that lack a worker, until the caller calls end.
 func (rt *Router) treatAsPools(clusters []fsm.ClusterName) (end func()) {
 	table, _ := rt.network.Table()
 	before := delivery.Routes{Table: table}

@@ -82,7 +82,7 @@ func (rs *Results) Held() int {
 }
 
 // Drop removes the results of jobs that no longer await them, wherever they are in the outbox. It cancels the retained
-// results at their collectors, except that a running attempt goes on.
+// results at their collectors, except that a running attempt continues.
 //
 // The removal of a queued result waits for the uploads in flight. Drop then returns after dropPatience, and Loop completes
 // the removal. No further upload of these results begins meanwhile.

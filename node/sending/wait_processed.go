@@ -131,7 +131,7 @@ func isHalted(s Status) bool {
 	return countBlocked(s.Queues) > 0 || (s.Copy != nil && s.Copy.IsEmpty)
 }
 
-// isHeldUp reports whether files have failed, no job is under way, and any other file waits behind the failed ones: in an
+// isHeldUp reports whether files have failed, no job is in progress, and any other file waits behind the failed ones: in an
 // ordered outbox, as a marker, or for a buffer that is full of dead letters.
 func isHeldUp(s Status) bool {
 	hasJobs := s.Stats.Claimed > 0 || s.Retained.Files > s.Retained.Failed

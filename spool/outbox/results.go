@@ -34,7 +34,7 @@ func inodeOf(name string, st disk.Stat) Inode { return Inode{name, st.Ino, st.MT
 // Inode never waits for the disk.
 func (it Item) Inode() Inode { return inodeOf(it.Name, it.stat) }
 
-// Results opens the files of the outbox, and returns those that are results. It misses a file that the outbox has not
+// Results opens the files of the outbox, and returns the results among them. It misses a file that the outbox has not
 // checked yet, and may miss or repeat a file that is moved during the call.
 func (o *Outbox) Results(ctx context.Context, withRetained bool) (all []Result, _ error) {
 	if err := o.calls.enter(); err != nil {
@@ -96,7 +96,7 @@ func isNoResult(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || isUnusable || disk.IsNotPermitted(err)
 }
 
-// RemoveUnclaimed durably deletes those of the files that are still unclaimed.
+// RemoveUnclaimed durably deletes the named files that are still unclaimed.
 func (o *Outbox) RemoveUnclaimed(files []Inode) error {
 	if len(files) == 0 {
 		return nil

@@ -147,7 +147,7 @@ func (q *queue) moveRetry(donor *worker, f *retainedFile) {
 	}
 }
 
-// isolateSuspects tells the collector which jobs of a request must run alone. Only a cache acts on that, but a new
+// isolateSuspects announces the jobs of a request that must run alone. Only a cache acts on that, but a new
 // worker has not said yet whether it is one.
 func (r *request) isolateSuspects() {
 	var ids []spool.ID

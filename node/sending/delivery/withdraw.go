@@ -189,7 +189,7 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 		if report.State == spool.ProcessingFailed && b.jobs[i].IsCancelled { // it was running, and the next query drops it
 			jobs[i].State = spool.ProcessingRunning
 		}
-		if isUnderWay(report.State) {
+		if isInProgress(report.State) {
 			running = append(running, b.files[i])
 		}
 	}
@@ -198,8 +198,8 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 	return err
 }
 
-// isUnderWay reports whether a job is running, or has results that are on their way.
-func isUnderWay(state spool.ProcessingState) bool {
+// isInProgress reports whether a job is running, or has results that are on their way.
+func isInProgress(state spool.ProcessingState) bool {
 	return state == spool.ProcessingRunning || state == spool.ProcessingOutputPending
 }
 
@@ -221,7 +221,7 @@ func (w *withdrawer) classify(at *jobsAt, files []*retainedFile, jobs []spool.Jo
 		case isGone(job.State), w.DryRun && job.State == spool.ProcessingPending:
 			r.Waiting++
 			dropped = append(dropped, files[i])
-		case isUnderWay(job.State):
+		case isInProgress(job.State):
 			r.Running++
 		case job.State == spool.ProcessingFailed:
 			r.Failed++

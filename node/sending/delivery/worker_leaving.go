@@ -122,7 +122,7 @@ func (w *worker) beginGiveBack() (isDue bool) {
 	return isDue
 }
 
-// releaseIfEmpty tells a draining cache once that it may go, because it has nothing of this outbox any more. If the
+// releaseIfEmpty releases a draining cache once, when it has nothing of this outbox any more. If the
 // request fails, the worker goes after its own timeout.
 func (w *worker) releaseIfEmpty(v workerView) {
 	isEmpty := v.held+v.Unsent == 0 && !v.hasFollowUps

@@ -10,6 +10,6 @@
 // A job without a lease neither runs nor sends its results. It is asking: it waits for its sender's next request.
 // A sender is gone if a job has been asking for 90 s. A job is exempt if no sender retains it, so it needs no lease.
 //
-// A job is abandoned when its sender has told the worker to delete it. An isolated job runs alone, and is announced:
+// A job is abandoned when its sender has ordered the worker to delete it. An isolated job runs alone, and is announced:
 // the sender learns that it runs before it begins.
 package cache

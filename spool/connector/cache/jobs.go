@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// ErrAbandoned is returned for a job that its sender has told the worker to delete.
+// ErrAbandoned is returned for a job that its sender has ordered the worker to delete.
 var ErrAbandoned = errors.New("the sender has taken the job back")
 
 // MinDone is the least number of successful jobs that a worker remembers. It remembers at most twice as many.
@@ -31,7 +31,7 @@ type Jobs struct {
 	cfg Config
 	now func() time.Time
 
-	mu      sync.Mutex // guards the fields below, and those of every job and Run
+	mu      sync.Mutex // guards the fields below, and the fields of every job and Run
 	changed chan struct{}
 	jobs    map[spool.TrackingID]*job
 	runs    map[*Run]bool

@@ -16,7 +16,7 @@ const (
 	patience = 90 * time.Second
 	// warnAfter is how long a job asks before the log says so.
 	warnAfter = 10 * time.Second
-	// staleTime is how long after a suspension a request may still be one that was received before it.
+	// staleTime is how long after a suspension a request may still date from before it.
 	staleTime = time.Second
 	// The state of a job is deleted if nothing has concerned the job for maxIdle. That at worst makes the job ask.
 	maxIdle       = 24 * time.Hour
@@ -54,7 +54,7 @@ type leases struct {
 }
 
 // AwaitSend waits until the results of a job may be sent. It returns at once while the job has a lease, and for the
-// id "". The error is ErrAbandoned or that of ctx. A later call continues the wait.
+// id "". The error is ErrAbandoned or ctx.Err(). A later call continues the wait.
 func (j *Jobs) AwaitSend(ctx context.Context, id spool.TrackingID) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -153,7 +153,7 @@ func (j *Jobs) renewLocked(job *job) {
 	job.lease = lease{isExempt: job.lease.isExempt, renewedAt: j.now(), renewal: j.leases.renewals}
 }
 
-// awaitLeaseLocked returns nil as soon as the job may go on.
+// awaitLeaseLocked returns nil as soon as the job may continue.
 func (j *Jobs) awaitLeaseLocked(ctx context.Context, job *job, p purpose) error {
 	l := &j.leases
 	for {

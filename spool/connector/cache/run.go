@@ -59,7 +59,7 @@ func (j *Jobs) IsReserved() bool {
 	return false
 }
 
-// Await waits until the command may begin. The error is ErrAbandoned or that of ctx.
+// Await waits until the command may begin. The error is ErrAbandoned or ctx.Err().
 func (r *Run) Await(ctx context.Context) error {
 	j := r.jobs
 	j.mu.Lock()

@@ -47,7 +47,7 @@ func (r *runner) attemptJob(in *input) Result {
 
 func (in *input) isAbandoned() bool { return in.run != nil && in.run.IsAbandoned() }
 
-// recordRun tells the cache how an unsuccessful attempt has ended. It must precede the move of the input, because the
+// recordRun reports to the cache how an unsuccessful attempt has ended. It must precede the move of the input, because the
 // sender may withdraw the job right afterwards.
 func (in *input) recordRun(v verdict, end commandResult, log *command.Log, res Result) {
 	if in.run == nil {
