@@ -115,3 +115,39 @@ func TestSearchForAJobRaisesNoAlarm(t *testing.T) {
 		f.awaitOutcomes(5 * time.Minute)
 	})
 }
+
+// The healthy job is so long that it would be interrupted in every run beside the other.
+func TestHealthyJobOutlivesAPoisonJobBesideIt(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 2, 1)
+		poison := f.submit(stopping, 2*time.Second)
+		f.submit(healthy, time.Minute)
+		f.awaitOutcomes(20 * time.Minute)
+		if failed := f.listFailed(); !slices.Equal(failed, []*job{poison}) {
+			t.Errorf("%d jobs have failed, want only the poison job", len(failed))
+		}
+	})
+}
+
+func TestSenderTakesOverAFailureAndReleasesItsWorker(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1)
+		f.submit(invalid, time.Second)
+		f.submit(healthy, time.Second)
+		f.awaitOutcomes(time.Minute)
+		time.Sleep(time.Second)
+		m := f.awaitRun(0)
+		if dead := glob(m.dir, "*/jobs/.relay/each/dead/*"); len(dead) > 0 {
+			t.Errorf("the worker keeps %q", dead)
+		}
+
+		p, began := m.process.Load(), time.Now()
+		m.faults <- fault{getsSIGTERM, restartDelay}
+		<-p.ended
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("the worker has waited for %s", took)
+		}
+	})
+}
