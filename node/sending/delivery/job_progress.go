@@ -69,9 +69,6 @@ func (q *queue) selectUnclear(qu *query, states []spool.Processing, load spool.L
 // followJobs acts on the jobs of a query after its response has been applied.
 func (q *queue) followJobs(qu *query) {
 	h := qu.holder
-	for _, b := range q.selectAmong(h, qu.files, func(f *retainedFile) bool { return f.job().IsCancelled }) {
-		b.dropCancelled()
-	}
 	if len(qu.examined) == 0 {
 		return
 	}
@@ -96,14 +93,25 @@ func (b *jobBatch) discardSettled() {
 	b.holder.to.followUps.add(spool.JobDiscard, b.idsOf(intact))
 }
 
-// dropCancelled drops the cancelled jobs whose last run has failed.
-func (b *jobBatch) dropCancelled() {
+// dropCancelled drops the cancelled jobs of a query whose last run has ended without success. It precedes the query, which
+// would let a cache run them again. It returns the error of a holder that does not respond.
+func (q *queue) dropCancelled(qu *query) error {
+	for _, b := range q.selectAmong(qu.holder, qu.files, func(f *retainedFile) bool { return f.job().IsCancelled }) {
+		at := &jobsAt{collector: qu.holder.to, target: qu.target}
+		b.dropEnded(at)
+		if at.failure != nil && !at.isOlder() {
+			return at.failure
+		}
+	}
+	return nil
+}
+
+func (b *jobBatch) dropEnded(at *jobsAt) {
 	q := b.queue
 	if q.reserve(b, false) != nil {
 		return // the next query tries again
 	}
 	defer q.endReservation(b)
-	at := newJobsAt(b.holder.to)
 	var ended, failed []*retainedFile
 	for i, report := range at.act(q.env.ctx, spool.JobCancel, b.idsOf(b.files)) {
 		if report.State == spool.ProcessingFailed {

@@ -60,10 +60,7 @@ func (q *queue) startQueryLocked(h *holder, now time.Time) {
 // runQuery sends a query and acts on the response.
 func (q *queue) runQuery(qu *query) {
 	h := qu.holder
-	states, err := qu.target.link.Ask(q.env.ctx, string(q.cluster), qu.keys())
-	if err == nil {
-		qu.examined = q.examine(qu, states)
-	}
+	states, err := q.ask(qu)
 
 	q.mu.Lock()
 	now := time.Now()
@@ -83,6 +80,19 @@ func (q *queue) runQuery(qu *query) {
 	defer q.mu.Unlock()
 	h.querying = false
 	await.Signal(q.wake)
+}
+
+// ask sends a query, and the requests for jobs that belong to it.
+func (q *queue) ask(qu *query) ([]spool.Processing, error) {
+	if err := q.dropCancelled(qu); err != nil {
+		return nil, err
+	}
+	states, err := qu.target.link.Ask(q.env.ctx, string(q.cluster), qu.keys())
+	if err != nil {
+		return nil, err
+	}
+	qu.examined = q.examine(qu, states)
+	return states, nil
 }
 
 // removeFinished deletes or archives retained files. It continues while the uploader stops, as after a final receipt.

@@ -151,3 +151,18 @@ func TestSenderTakesOverAFailureAndReleasesItsWorker(t *testing.T) {
 		}
 	})
 }
+
+func TestResumedWorkerDoesNotRepeatACancelledJob(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1)
+		j := f.submit(healthy, time.Minute)
+		m := f.awaitRun(0)
+		f.cancel(j)
+		m.faults <- fault{resumes, restartDelay}
+		time.Sleep(2 * patience)
+		if hosts := f.hosts(); len(hosts) != 1 {
+			t.Errorf("the job has run on %v", hosts)
+		}
+	})
+}
