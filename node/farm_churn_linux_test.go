@@ -21,6 +21,8 @@ var mayGrow = []string{
 	"naming.nodeNames.byID", "datadir.Index[node/network/naming.nodeName].", "datadir.Index[node/network/naming.FormerCollector].",
 	// A sleeping worker may repeat the upload of a result at any time.
 	"inbox.index.epochs", "inbox.owners.byID", "file in/.relay/ledger.db",
+	// A killed worker may resume, so the orders to delete its jobs are kept for 30 days.
+	"file out/.relay/deletions/", "outbox.recordDir.written",
 	// Snapshots truncate raft's log, and the outcomes of requests have a fixed number.
 	"file data/raft/", "fsm.requests.",
 	// These caches have a limit.

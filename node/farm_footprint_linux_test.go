@@ -57,7 +57,9 @@ func (m footprintMeter) measure() footprint {
 		if err != nil {
 			return err
 		}
-		sizes["files and directories"]++
+		if filepath.Base(filepath.Dir(path)) != "deletions" { // see mayGrow
+			sizes["files and directories"]++
+		}
 		if !e.IsDir() {
 			sizes["file "+strings.TrimPrefix(path, m.member.dir+"/")] = int(info.Size())
 		}
