@@ -110,10 +110,10 @@ func TestResultThatCannotBeDeliveredFailsItsJob(t *testing.T) {
 	f.results.options = append(f.results.options, "max_file_size: 1KiB")
 	f.hub.startReady()
 	f.invite()
-	const script = `case $1 in */large) head -c 4096 /dev/zero > "$2.out";; */latin) : > "$2$(printf '\351')";; *) cp "$1" "$2.out";; esac`
+	const script = `case $1 in */large) head -c 4096 /dev/zero > "$2.out";; *) cp "$1" "$2.out";; esac`
 	worker := f.startPool("work", "done", script)
-	f.submit("large", "latin", "small")
-	f.wantFailedBatch(`"large.out" cannot be delivered to done on hub`, "too-large", `"latin\xe9"`)
+	f.submit("large", "small")
+	f.wantFailedBatch(`"large.out" cannot be delivered to done on hub`, "too-large")
 	f.mustRun("dead", "rm", "--workers", "--all", "--yes")
 	f.awaitResults("small")
 	worker.stop()

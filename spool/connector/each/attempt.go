@@ -65,6 +65,7 @@ type Result struct {
 	isSystemEntry bool              // the output is in an outbox, which may leave it out
 	timedOut      bool              // an upload has exceeded Config.Timeout
 	isSettling    bool              // the upload has succeeded, and is counted in runner.settling
+	sawFullDisk   bool              // see commandResult.withSpaceError
 	blockErr      error             // a cause that blocks all files, or nil
 	blocker       connector.Blocker // describes blockErr without the command's output
 }
@@ -114,6 +115,13 @@ func (r *runner) attempt(in *input) Result {
 	var settled bool
 	if r.cfg.To == nil {
 		v, end = r.runFor(in, log, &res)
+		if v == verdictBlocked && end.ran {
+			if err := in.checkOwnFiles(); err != nil {
+				v = verdictFailed
+				end = commandResult{ran: true, err: err}
+			}
+		}
+		res.sawFullDisk = end.sawFullDisk
 		res.failure = r.commandFailure(end, log)
 	} else {
 		var fingerprint string
@@ -146,7 +154,12 @@ func (r *runner) attempt(in *input) Result {
 	}
 	mayHaveProcesses := v != verdictDone && end.ran
 	hasEnded := !mayHaveProcesses || r.endProcesses(in.dir, in.try, workName(in.path))
-	r.closeOutput(in)                                                              // on a full disk, settle needs the space
+	r.slots.release(in)
+	r.closeScratch(in, v == verdictDone) // on a full disk, settle needs the space of this and the next steps
+	r.closeOutput(in)
+	if mayHaveProcesses && hasEnded {
+		r.makeRoom(in)
+	}
 	mayBePublished := v != verdictDone && in.output != nil && in.output.isComplete // see output.complete
 	if !hasEnded || mayBePublished {
 		res.Outcome = PutBack // the file stays in try/, where the next start waits for the process or finds the output's input
@@ -159,7 +172,8 @@ func (r *runner) attempt(in *input) Result {
 // explainFailure returns Result.Why for a failed attempt.
 func (r *runner) explainFailure(cause error, lastLine string, log *command.Log) string {
 	why := cause.Error()
-	if lastLine != "" && !errors.Is(cause, errInvalidResult) { // the command has seen no problem
+	isExplained := errors.Is(cause, errInvalidResult) || errors.Is(cause, errFillsDisk) // the command may have seen no problem
+	if lastLine != "" && !isExplained {
 		why += ": " + lastLine
 	}
 	if r.hasHitSandbox(log) { // a dead letter has no separate field for a remedy
@@ -322,10 +336,11 @@ func (r *runner) nextTry(in *input, v verdict) (backoffDir, time.Duration) {
 	return backoffDirAfter(pause, tries, waits), pause
 }
 
-// The values of Why.Code for a command that has exited with 0.
+// The values of Why.Code for a command that may have exited with 0.
 const (
 	codeNoOutput      = "no-output"
 	codeInvalidResult = "invalid-result"
+	codeFillsDisk     = "fills-disk"
 )
 
 // codeOf returns the Why.Code for a failed command.
@@ -343,6 +358,8 @@ func codeOf(end commandResult) string {
 		return codeNoOutput
 	case errors.Is(end.err, errInvalidResult):
 		return codeInvalidResult
+	case errors.Is(end.err, errFillsDisk):
+		return codeFillsDisk
 	case end.code < 0:
 		return "signal"
 	}

@@ -17,7 +17,8 @@ const slowCommandTime = 15 * time.Minute
 // errNoOutput is returned for a command that has succeeded without output, if that counts as a failure.
 var errNoOutput = errors.New("the command exited with 0")
 
-// runFor runs the command for a file and publishes what it writes. The caller must then call closeOutput.
+// runFor runs the command for a file and publishes what it writes. The caller must then release the input's slot,
+// and call closeScratch and closeOutput.
 func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, commandResult) {
 	defer time.AfterFunc(slowCommandTime, func() {
 		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", in.path, slowCommandTime))
@@ -31,12 +32,19 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	}
 	wasInputEmpty := in.output != nil && in.isEmpty() // the command may change its input
 	end := r.runWith(in, log)
+	if in.scratch != nil {
+		end = end.withSpaceError(r.store.fullDisk.check(in.scratch.parent, in.scratch.fullDiskMark))
+	}
 	if in.isAbandoned() { // a terminated command may exit with 0
 		end.err = cache.ErrAbandoned
 		return verdictFailed, end
 	}
 	if v := classify(end); v != verdictDone || in.output == nil {
 		return v, end
+	}
+	r.slots.release(in)         // see slots.acquire
+	if in.checkInput() == nil { // once the input is removed, recovery would keep the directory
+		r.closeScratch(in, true)
 	}
 	end.err = r.finishOutput(in, wasInputEmpty, res)
 	if res.IsDropped && log.Text() != "" { // a shell pipe can fail and still exit with 0
@@ -45,7 +53,7 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	switch {
 	case end.err == nil:
 		return verdictDone, end
-	case errors.Is(end.err, errNoOutput), errors.Is(end.err, errInvalidResult):
+	case errors.Is(end.err, errNoOutput), errors.Is(end.err, errInvalidResult), errors.Is(end.err, errFillsDisk):
 		return verdictFailed, end
 	case errors.Is(end.err, spool.ErrName):
 		return verdictRejected, end
@@ -54,13 +62,18 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	return verdictBlocked, end
 }
 
-// begin makes an attempt durable before it starts, and creates its output.
+// begin makes an attempt durable before it starts, and creates its scratch directory and its output.
 func (r *runner) begin(in *input) (err error) {
 	if err := in.saveTag(); err != nil {
 		return err
 	}
 	if err := in.saveChecksum(); err != nil {
 		return err
+	}
+	if r.cfg.Scratch {
+		if err := r.createScratch(in); err != nil {
+			return err
+		}
 	}
 	if err := in.dir.Sync(); err != nil || r.cfg.Out == "" {
 		return err
@@ -79,7 +92,7 @@ func (r *runner) runWith(in *input, log *command.Log) commandResult {
 			return end.withWriteError(out.writeErr)
 		case *results:
 			end := r.run(in, out, &command.Stream{Log: log, To: r.cfg.Stderr}, stderr)
-			return end.withWriteError(out.checkSpace())
+			return end.withSpaceError(out.checkSpace())
 		}
 	}
 	stdout := &command.Stream{Log: log, To: r.cfg.Stdout, IsResult: true}

@@ -36,6 +36,7 @@ type commandResult struct {
 	cause        remote.Cause // of the failure of a Destination
 
 	startFailed bool // the program could not be executed
+	sawFullDisk bool // see withSpaceError
 }
 
 // withWriteError records that the output could not be written, unless err is nil. That error replaces
@@ -47,13 +48,23 @@ func (end commandResult) withWriteError(err error) commandResult {
 	return commandResult{ran: end.ran, outputFailed: true, err: fmt.Errorf("cannot write the command's output: %w", err)}
 }
 
+// withSpaceError is like withWriteError for the result of fullDiskEvents.check.
+func (end commandResult) withSpaceError(err error) commandResult {
+	if err == nil {
+		return end
+	}
+	end = end.withWriteError(err)
+	end.sawFullDisk = true
+	return end
+}
+
 // run runs the command for a file until it exits, times out or in.kill ends. results may be nil.
 func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) commandResult {
 	a := command.Attempt{
 		Line:          r.cfg.line(),
 		Paths:         command.Paths{Input: filepath.Join(in.dir.Path(), in.name)},
 		Group:         r.store.groupOf(in.dir, in.try, workName(in.path)),
-		Env:           r.cfg.environment(in),
+		Env:           append(r.cfg.environment(in), fmt.Sprint("RELAY_SLOT=", r.slots.acquire(in))),
 		Stdout:        stdout,
 		Stderr:        stderr,
 		Timeout:       r.cfg.Timeout,
@@ -62,7 +73,11 @@ func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) comm
 	}
 	if results != nil {
 		a.Paths.Result = filepath.Join(results.dirPath(), results.baseName())
+		a.Paths.ResultDir = results.dirPath()
 		a.Env = append(a.Env, "RELAY_RESULTS="+results.dirPath())
+	}
+	if in.scratch != nil {
+		a.Scratch = in.scratch.path()
 	}
 	runCommand := r.processes.Run
 	if r.cfg.RunCommand != nil {

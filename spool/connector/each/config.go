@@ -39,8 +39,9 @@ type Config struct {
 	// HasResults gives each attempt an empty directory, whose files are its output. Otherwise the output is the
 	// command's standard output.
 	HasResults bool
-	// RejectsHidden fails an attempt that leaves a hidden result. It is for an outbox that no operator can tidy.
-	RejectsHidden bool
+	// OutSelection, if set, is the rule by which the outbox sends files. An output that it would not send then fails the
+	// attempt. It is for an outbox that no operator can tidy.
+	OutSelection *intake.Selection
 	// Empty says what a success without output means. The default is EmptyFail with HasResults, and otherwise EmptyDrop.
 	Empty EmptyRule
 	// Share says that Out is on a network or FUSE file system. All files then wait while that is not mounted. The runner
@@ -50,8 +51,12 @@ type Config struct {
 	KeepEmpty bool
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
 	// there is no {}, the file is the standard input. With HasResults, {result} is replaced with a path
-	// in the directory of results.
+	// in the directory of results, and {result-dir} with that directory.
 	Command []string
+	// Scratch gives each attempt an empty directory as its current directory and $TMPDIR, and deletes it afterwards.
+	Scratch bool
+	// ScratchParent is the directory for [ScratchDir], on the file system of the inbox. The default is the journal.
+	ScratchParent string
 	// To is the alternative to Command. It receives each file.
 	To remote.Destination
 	// Ordered starts a file only after the earlier files with its ordering key are done. The inbox
@@ -157,6 +162,9 @@ func (c Config) Warnings() []error {
 	if len(c.Command) == 0 {
 		return nil
 	}
+	if c.Scratch {
+		return append(c.line().Warnings(), c.line().RelativeArguments()...)
+	}
 	return c.line().Warnings()
 }
 
@@ -194,6 +202,9 @@ func (c Config) Validate() error {
 		problem(`no command: put it after --, as in: each INBOX -- import-order "{}"`)
 	}
 	found = append(found, c.line().Validate())
+	if c.Scratch && c.To != nil {
+		problem("--scratch has no effect with --to")
+	}
 	if c.Ordered && runtime.GOOS == "windows" {
 		problem("--ordered is not supported on Windows: process the files without it, or collect them on a Linux node")
 	}
@@ -255,6 +266,12 @@ func (c Config) resolve() (Config, error) {
 	}
 	if c.To == nil {
 		if err := c.line().FindProgram(); err != nil { // checked only at startup; the program may disappear later
+			return c, err
+		}
+	}
+	if c.Scratch {
+		c.Command, err = c.line().WithAbsoluteProgram()
+		if err != nil {
 			return c, err
 		}
 	}

@@ -11,7 +11,8 @@
 //
 // The runner is the process that calls Run, and the journal is its directory .relay/each. An input is a file that the
 // runner has taken from the inbox. Each attempt gives the command its input in a work directory, and leftovers are
-// files that the command has created there. A backoff directory holds inputs that are retried at the same time. An early
+// files that the command has created there. A scratch directory is the current directory of one attempt, with
+// [Config.Scratch]. A backoff directory holds inputs that are retried at the same time. An early
 // attempt is the extra retry that each waiting input gets when the runner starts.
 //
 // An output is what a command writes for [Config.Out]. It is either a stream, the command's standard output, or a
@@ -32,7 +33,8 @@
 //
 // run.go has the main loop, backlog.go sorts the unread files, next.go chooses the next input, and attempt.go runs one
 // attempt.
-// checksum.go detects a command that changes its input.
+// checksum.go detects a command that changes its input. scratch.go keeps parallel commands apart, and shortage.go decides
+// whether an attempt has filled a disk.
 // The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
 // its output, which is defined in stream.go or results.go. outputlog.go records results for a trace, and unsent.go
 // reports results that an outbox leaves out. share.go keeps the outputs off the bare mount point of a share. On Windows,
@@ -85,6 +87,7 @@
 //	  sent/log                    the [Progress] of unfinished deliveries: a line of JSON with a version for each change
 //	  notes/<tracking id>         the state of a tracked file; see below
 //	  notes/<hash>                an input with this path had a tag that could not be read; it is pending
+//	  tmp/<hhhh><number>/         a scratch directory; <hhhh> is the start of its input's <hash>
 //	  leftovers/<time>/           files that a command left beside its input
 //	  leftovers/<time>.txt        names a directory <time>.kept
 //

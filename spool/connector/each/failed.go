@@ -57,7 +57,7 @@ func (r *runner) commandFailure(end commandResult, log *command.Log) *remote.Fai
 	return &remote.Failure{Reason: end.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
 }
 
-const sandboxRemedy = "to let the service write there, repeat `each --start` with `--allow DIRECTORY`"
+const sandboxRemedy = "to let the service write there, repeat its `--start` command with `--allow DIRECTORY`"
 
 // hasHitSandbox reports whether the command of a service has printed the error that the service's sandbox causes.
 func (r *runner) hasHitSandbox(log *command.Log) bool {

@@ -159,6 +159,8 @@ func failureClass(code string) string {
 		return "no output"
 	case codeInvalidResult:
 		return "invalid result"
+	case codeFillsDisk:
+		return "filled the disk"
 	case codeResultFailed:
 		return "a result has failed later"
 	case "crash":

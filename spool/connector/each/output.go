@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // A command may run several times for one input, but its output must reach the outbox only once. The output is
@@ -42,7 +43,8 @@ type output struct {
 
 	// These fields concern an incomplete output. Recovery starts from a complete one, and does not set them.
 	isComplete bool
-	tagErr     error // why the output of an untracked input lacks its tag
+	selection  *intake.Selection // see Config.OutSelection
+	tagErr     error             // why the output of an untracked input lacks its tag
 	// earlierOutputsAt is a time by which all earlier outputs had been published. It is set only if ordered is.
 	earlierOutputsAt time.Time
 	// whileInUse repeats an operation for as long as another program, such as a virus scanner, holds the file open.
@@ -87,17 +89,17 @@ func (r *runner) createOutput(in *input) (*output, error) {
 		outbox:     outbox,
 		inputPath:  in.path,
 		ordered:    r.cfg.Ordered,
+		selection:  r.cfg.OutSelection,
 		whileInUse: r.whileInUse,
 		witnessMu:  &r.store.witnessMu,
 	}
 	out.retryUntilDone = func(do func() error) bool { return retryOnOutbox(r, out, do) }
 	if r.cfg.HasResults {
 		out.content = &results{
-			output:        out,
-			limit:         r.cfg.seams.maxResults,
-			rejectsHidden: r.cfg.RejectsHidden,
-			incomplete:    incompleteResults{stage: outbox.Stage, journal: r.store.each, reportError: r.reportError},
-			fullDisk:      &r.store.fullDisk,
+			output:     out,
+			limit:      r.cfg.seams.maxResults,
+			incomplete: incompleteResults{stage: outbox.Stage, journal: r.store.each, reportError: r.reportError},
+			fullDisk:   &r.store.fullDisk,
 		}
 		out.names = resultsNames(in.try, in.path)
 	} else {
@@ -170,6 +172,22 @@ func (o *output) nameError(err error) error {
 		return fmt.Errorf("%w: the file system of %s cannot store it; send the file under another name", spool.ErrName, o.outbox.Root.Path())
 	}
 	return err
+}
+
+// checkIsSent returns errInvalidResult if the outbox would not send a result at the path target.
+func (o *output) checkIsSent(result, target string) error {
+	if o.selection == nil {
+		return nil
+	}
+	verdict := o.selection.Judge(intake.Entry{Name: target, IsRenamedIn: true})
+	if verdict.Decision == intake.Send {
+		return nil
+	}
+	problem := verdict.Reason.Text
+	if verdict.Reason.Rejected { // the text is that of an error
+		problem = "has a name that no outbox sends (" + problem + ")"
+	}
+	return invalidResult(result, problem, "make the command rename it or leave it out, or pack the results into an archive")
 }
 
 // complete durably gives the output its complete name. From then on the input is done.

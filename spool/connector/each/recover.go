@@ -15,6 +15,9 @@ import (
 // attempt counts, because its command may have caused the crash.
 func (r *runner) recover() error {
 	s := r.store
+	if err := r.recoverScratch(); err != nil { // the other steps may need its space
+		return err
+	}
 	// A killed runner may have left unsynced notes. Its reports on the outputs are outdated.
 	if err := errors.Join(s.notes.Sync(), disk.RemoveIfExists(s.each, chainFile), disk.RemoveIfExists(s.each, unsentFile)); err != nil {
 		return err

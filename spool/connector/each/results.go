@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -30,13 +29,12 @@ type results struct {
 	output *output
 
 	// These fields concern incomplete results. Recovery does not set them.
-	limit         int  // see MaxResults
-	rejectsHidden bool // see Config.RejectsHidden
-	incomplete    incompleteResults
-	fullDisk      *fullDiskEvents
-	fullDiskMark  int64       // from fullDisk, before the command started
-	collected     publication // what inspect has found, under the names that it wants in the outbox
-	isLinked      bool        // seal has created the first output link
+	limit        int // see MaxResults
+	incomplete   incompleteResults
+	fullDisk     *fullDiskEvents
+	fullDiskMark int64       // from fullDisk, before the command started
+	collected    publication // what inspect has found, under the names that it wants in the outbox
+	isLinked     bool        // seal has created the first output link
 
 	unsynced int // the files and directories that were published since the outbox's last sync
 }
@@ -73,16 +71,7 @@ func (r *results) create() error {
 
 // checkSpace returns an error if the disk is full, or if any attempt has found it full since this one began. The runner
 // does not see the command's writes. After such an error, neither a failure nor a success of the command can be believed.
-func (r *results) checkSpace() error {
-	if isDiskFull(r.stage()) {
-		r.fullDisk.begin()
-		r.fullDisk.end()
-	}
-	if r.fullDisk.hasOccurredSince(r.fullDiskMark) {
-		return &fs.PathError{Op: "write", Path: r.output.outbox.Root.Path(), Err: syscall.ENOSPC}
-	}
-	return nil
-}
+func (r *results) checkSpace() error { return r.fullDisk.check(r.output.outbox.Root, r.fullDiskMark) }
 
 // link does nothing. After a crash, recovery could not find the results that are published already, so seal creates all
 // links in advance.
@@ -158,10 +147,7 @@ func (r *results) moveEntry(dir disk.Dir, e disk.Entry, result string) error {
 }
 
 func (r *results) discard() error {
-	if isDiskFull(r.stage()) { // the removal hides that from the other attempts
-		r.fullDisk.begin()
-		defer r.fullDisk.end()
-	}
+	defer r.fullDisk.beginIfFull(r.stage())() // the removal hides a full disk from the other attempts
 	if err := r.output.whileInUse(r.removeDirs); err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"path/filepath"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -125,8 +124,8 @@ func (c collector) inspectFile(dir disk.Dir, name, result string) error {
 	if spool.IsReserved(result) { // an archive could otherwise put files into the queues of the outbox
 		return invalidResult(result, "has a name that bucket-relay reserves for its own files", "make the command leave it out")
 	}
-	if c.results.rejectsHidden && strings.Contains("/"+result, "/.") {
-		return invalidResult(result, "is hidden, and an outbox sends no such file", "make the command leave it out, or pack the results into an archive")
+	if err := c.results.output.checkIsSent(result, c.results.targetOf(result)); err != nil {
+		return err
 	}
 	if st.Links == 1 && st.Mode&0o600 != 0o600 { // a tag needs write permission
 		if err := safepath.Chmod(filepath.Join(dir.Path(), name), st.Mode.Perm()|0o600); err != nil {
@@ -162,7 +161,12 @@ func (r *results) replaceWithCopy(from disk.File, dir disk.Dir, name string) err
 	}
 	_, copyErr := io.Copy(to, from)
 	if err := errors.Join(copyErr, to.SetTimes(from.Opened().MTime), to.Close()); err != nil {
-		return errors.Join(err, r.stage().Remove(copyName))
+		lackedSpace := lacksSpace(r.stage())
+		removeErr := r.stage().Remove(copyName)
+		if lackedSpace && !lacksSpace(r.stage()) {
+			err = fillsDisk(r.output.outbox.Root.Path())
+		}
+		return errors.Join(err, removeErr)
 	}
 	return r.stage().Rename(copyName, dir, name)
 }

@@ -46,6 +46,8 @@ type runner struct {
 	failed    *failedFiles
 	chain     *chain
 	unsent    *unsentWatch
+	slots     slots
+	scratches atomic.Int64 // counts the scratch directories
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered
@@ -61,6 +63,7 @@ type runner struct {
 	resume       <-chan time.Time     // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
 	lastCause    string               // the last cause that was reported
 	blocker      connector.Blocker    // the cause of the pause, as the node sees it
+	awaitsRoom   bool                 // the pause has begun with a shortage of space
 	reported     map[string]bool      // the topics of reportOnce
 	check        checkState           // of cfg.To
 	login        *connector.LoginWait // set during the wait after a rejected login
@@ -297,6 +300,7 @@ func (r *runner) loop() error {
 			if err := r.checkInbox(); err != nil {
 				return err
 			}
+			r.checkRoom()
 			r.forgetWithdrawn()
 			r.writeTally()
 		}
@@ -354,6 +358,7 @@ func (r *runner) record(res Result) {
 		r.beginLoginWait(res)
 	case res.blockErr != nil:
 		r.pauseAll(res.blockErr, res.blocker)
+		r.awaitsRoom = r.awaitsRoom || res.sawFullDisk // a parallel attempt may have freed the space already
 		if r.cfg.To != nil {
 			r.check = checkNeeded
 		}
@@ -374,6 +379,7 @@ func (r *runner) record(res Result) {
 // Blocker.
 func (r *runner) pauseAll(why error, b connector.Blocker) {
 	r.status.set(&r.blocker, b)
+	r.awaitsRoom = r.cfg.To == nil && !r.hasRoom()
 	if !r.isPaused {
 		r.lastCause = ""
 		r.pauses.Reset()

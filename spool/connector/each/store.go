@@ -95,6 +95,7 @@ type input struct {
 	run        *cache.Run      // nil without Config.Cache
 	kill       context.Context // ends when the command must be terminated
 	output     *output         // set by begin; nil without Config.Out
+	scratch    *scratch        // set by begin; nil without Config.Scratch, and once it is deleted
 	deadID     spool.ID        // set by makeDeadLetter
 
 	// The input's tag; see tag.go.

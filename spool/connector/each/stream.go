@@ -36,7 +36,12 @@ func (s *stream) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (s *stream) inspect() (isEmpty bool, err error) { return s.size == 0, nil }
+func (s *stream) inspect() (isEmpty bool, err error) {
+	if s.size == 0 {
+		return true, nil
+	}
+	return false, s.output.checkIsSent(s.output.targetPath(), s.output.targetPath())
+}
 
 func (s *stream) seal(in *input) error {
 	if err := s.output.setTag(s.part, in, spool.OnwardSeed(in.tag)); err != nil {

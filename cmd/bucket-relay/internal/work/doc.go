@@ -4,6 +4,11 @@
 // and runs package each on the node's inbox. The senders retain every job until its results have arrived, so the
 // directory needs no lasting disk. Package spool/connector/cache carries their word from the node to the runner.
 //
+// # The directory
+//
+// The worker locks a file in its directory against other workers, and the directory itself against systemd-tmpfiles.
+// Twice a second, it removes the empty directories of jobs and results, and stops with an error if its directory is gone.
+//
 // # Stopping
 //
 // The order of the steps decides how many jobs run twice:

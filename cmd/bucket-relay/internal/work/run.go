@@ -26,7 +26,7 @@ type Config struct {
 	IdleExit time.Duration
 	// FlushTimeout limits how long a stopping worker sends its results.
 	FlushTimeout time.Duration
-	// Each has the command and its rules. Run sets the directories, Cache and Linger.
+	// Each has the command and its rules. Run sets the directories, OutSelection, Cache and Linger.
 	Each    each.Config
 	Version string
 	Log     *slog.Logger // of the node
@@ -133,7 +133,9 @@ func (w *worker) eachConfig(linger func()) each.Config {
 	cfg.Inbox = w.dir.inbox()
 	if len(w.cfg.Invitation.Send) > 0 {
 		cfg.Out = w.dir.outbox()
+		cfg.OutSelection = new(w.site.Uploaders[0].Selection())
 	}
+	cfg.ScratchParent = w.dir.path
 	cfg.Cache = w.node.Worker().Cache()
 	cfg.Linger = linger
 	cfg.Report = func(r each.Result) {
@@ -164,6 +166,12 @@ func (w *worker) watch(ctx context.Context) error {
 		}
 		if cause := site.Rejection(); cause != "" {
 			return rejected(cause)
+		}
+		if err := w.dir.check(); err != nil {
+			return err
+		}
+		if hasJoined {
+			w.dir.removeEmptyDirs()
 		}
 		isConnected := site.Registration().OK() && site.Outage() == nil
 		if isConnected && !hasJoined && w.join(ctx) {
@@ -222,18 +230,23 @@ func (w *worker) setDraining(ctx context.Context, isDraining bool) error {
 func (w *worker) end() error {
 	site := w.node.Worker()
 	isRejected := site.Rejection() != ""
-	if withinRequestTimeout(site.CheckDisposable) == nil && !isRejected {
+	isGone := w.dir.isGone()
+	mayLeave := isGone || withinRequestTimeout(site.CheckDisposable) == nil
+	if mayLeave && !isRejected {
 		if err := withinRequestTimeout(site.Leave); err != nil {
 			w.cfg.Notify("cannot leave the table, so the members remove this worker later: " + err.Error())
 		}
 	}
 	err := withinRequestTimeout(site.CheckDisposable) // again, because a file may have arrived before the worker left
 	closeErr := w.node.Close()
+	if isGone { // closeErr is a consequence, and the path may belong to something else
+		return w.dir.release()
+	}
 	if err == nil {
 		return errors.Join(closeErr, w.dir.remove())
 	}
 	remedy := "the next worker that starts here with this invitation takes it over"
-	if isRejected {
+	if isRejected || !w.dir.isComplete() {
 		remedy = "rescue the files that you need, and delete it"
 	}
 	if w.unsettled != nil && !errors.Is(w.unsettled, context.Canceled) {

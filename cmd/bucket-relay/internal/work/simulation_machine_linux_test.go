@@ -123,7 +123,6 @@ func (m *machine) start(ctx context.Context) error {
 			Subdirectories: true,
 			SendErrors:     true,
 			HasResults:     true,
-			RejectsHidden:  true,
 			Report:         func(each.Result) {},
 			OnError:        func(err error) { notify(err.Error()) },
 			Poller:         simnet.Poll,

@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -10,31 +11,39 @@ import (
 const (
 	inputPlaceholder  = "{}"
 	resultPlaceholder = "{result}"
+	dirPlaceholder    = "{result-dir}"
 	misspelledResult  = "{results}"
-	shellVariable     = "$" + resultPlaceholder // belongs to a script, and is no placeholder
 )
 
 // safeArgChars lists the characters that may accompany a placeholder in an argument, because no shell or
 // interpreter treats them as code.
 const safeArgChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=@%:,./"
 
+var (
+	// codeOption matches the options whose value an interpreter runs, such as -c, -e, -ec, -lane and --eval.
+	codeOption = regexp.MustCompile(`^(-[a-zA-Z]{0,3}[ceE]|(?i:--?(command|eval|exec|execute|expression)|/[ck]))$`)
+	// shellCodeOption matches the options of a shell that include -c.
+	shellCodeOption = regexp.MustCompile(`^-[a-zA-Z]*c[a-zA-Z]*$`)
+)
+
 // Line is a program and its arguments, with their placeholders.
 type Line struct {
 	Words []string
-	// HasResults makes {result} a placeholder. Otherwise it is text.
+	// HasResults makes {result} and {result-dir} placeholders. Otherwise they are text.
 	HasResults bool
 }
 
 // Paths holds the values of the placeholders.
 type Paths struct {
-	Input  string // for {}
-	Result string // for {result}
+	Input     string // for {}
+	Result    string // for {result}
+	ResultDir string // for {result-dir}
 }
 
 // Validate reports every way in which the line could run the name of a file as code.
 func (l Line) Validate() error {
 	var found []error
-	for _, word := range l.Words {
+	for i, word := range l.Words {
 		if l.HasResults && strings.HasPrefix(word, misspelledResult) {
 			found = append(found, fmt.Errorf("%s in %q is no placeholder: write %s", misspelledResult, word, resultPlaceholder))
 		}
@@ -42,9 +51,12 @@ func (l Line) Validate() error {
 		if rest == word || strings.Trim(rest, safeArgChars) == "" {
 			continue
 		}
+		if l.beginsWithOnlyPlaceholder(word) && !expectsCode(l.Words[:i]) {
+			continue
+		}
 		placeholder, example := inputPlaceholder, scriptExample
 		if !strings.Contains(word, inputPlaceholder) {
-			placeholder = resultPlaceholder
+			placeholder = resultPlaceholderIn(word)
 		}
 		if l.HasResults {
 			example = resultExample
@@ -54,11 +66,49 @@ func (l Line) Validate() error {
 	return errors.Join(append(found, l.checkSystem(), checkScriptBlock(l.Words))...)
 }
 
-// HasStrayResult reports whether a word looks like a path with {result}, although that is no placeholder.
+// beginsWithOnlyPlaceholder reports whether a word is a path with a suffix, as in "{}[0]".
+func (l Line) beginsWithOnlyPlaceholder(word string) bool {
+	const mark = "\x00" // no argument can contain it
+	suffix, begins := strings.CutPrefix(l.expand(word, Paths{mark, mark, mark}), mark)
+	return begins && !strings.Contains(suffix, mark)
+}
+
+// expectsCode reports whether the argument after these words may be code. A shell allows further options after -c.
+func expectsCode(before []string) bool {
+	if len(before) > 0 && codeOption.MatchString(before[len(before)-1]) {
+		return true
+	}
+	shell := slices.IndexFunc(before, isShell)
+	if shell < 0 {
+		return false
+	}
+	options := before[shell+1:]
+	for i, word := range options {
+		isValue := i > 0 && strings.HasSuffix(strings.ToLower(options[i-1]), "o") // as in -o pipefail
+		if !isValue && strings.IndexAny(word, "-+") != 0 {
+			return false // the shell has got its script
+		}
+	}
+	return slices.ContainsFunc(options, shellCodeOption.MatchString)
+}
+
+// resultPlaceholderIn returns the placeholder for results that a word contains, or "".
+func resultPlaceholderIn(word string) string {
+	for _, placeholder := range []string{resultPlaceholder, dirPlaceholder} {
+		if strings.Contains(word, placeholder) {
+			return placeholder
+		}
+	}
+	return ""
+}
+
+// HasStrayResult reports whether a word looks like a path with {result} or {result-dir}, although that is no placeholder.
 func (l Line) HasStrayResult() bool {
 	return !l.HasResults && slices.ContainsFunc(l.Words, func(word string) bool {
-		before, after, has := strings.Cut(word, resultPlaceholder)
-		return has && strings.Trim(before+after, safeArgChars) == ""
+		placeholder := resultPlaceholderIn(word)
+		before, after, _ := strings.Cut(word, placeholder)
+		isPath := before == "" || strings.Trim(before+after, safeArgChars) == ""
+		return placeholder != "" && isPath
 	})
 }
 
@@ -76,10 +126,16 @@ func (l Line) Warnings() (found []error) {
 
 // expand replaces the placeholders in a word. It makes one pass, because a file's name may itself contain one.
 func (l Line) expand(word string, p Paths) string {
-	if !l.HasResults || !strings.Contains(word, resultPlaceholder) {
+	if !l.HasResults || resultPlaceholderIn(word) == "" {
 		return strings.ReplaceAll(word, inputPlaceholder, p.Input)
 	}
-	return strings.NewReplacer(shellVariable, shellVariable, resultPlaceholder, p.Result, inputPlaceholder, p.Input).Replace(word)
+	return strings.NewReplacer(
+		"$"+resultPlaceholder, "$"+resultPlaceholder, // these two are variables of a script
+		"$"+dirPlaceholder, "$"+dirPlaceholder,
+		resultPlaceholder, p.Result,
+		dirPlaceholder, p.ResultDir,
+		inputPlaceholder, p.Input,
+	).Replace(word)
 }
 
 func (l Line) hasPlaceholder(word string) bool { return l.expand(word, Paths{}) != word }

@@ -2,12 +2,13 @@ package command
 
 import (
 	"errors"
+	"os"
 	"strings"
 	"testing"
 )
 
 func TestPlaceholdersAreReplacedOnce(t *testing.T) {
-	paths := Paths{Input: "/in/{result}.mov", Result: "/out/{}"}
+	paths := Paths{Input: "/in/{result}.mov", Result: "/out/{}", ResultDir: "/out"}
 	for _, c := range []struct {
 		word       string
 		hasResults bool
@@ -16,6 +17,9 @@ func TestPlaceholdersAreReplacedOnce(t *testing.T) {
 		{"{}:{result}.mp4", true, "/in/{result}.mov:/out/{}.mp4"},
 		{"echo ${result}", true, "echo ${result}"},
 		{"{result}", false, "{result}"},
+		{"--outdir={result-dir}", true, "--outdir=/out"},
+		{"echo ${result-dir}", true, "echo ${result-dir}"},
+		{"{result-dir}", false, "{result-dir}"},
 	} {
 		if got := (Line{HasResults: c.hasResults}).expand(c.word, paths); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
@@ -62,6 +66,11 @@ func TestLikelyMistakesWithTheResultAreNamed(t *testing.T) {
 	if found := forgotten.Warnings(); len(found) != 1 || !strings.Contains(found[0].Error(), "add --results") {
 		t.Errorf("without --results, the warnings are %v", found)
 	}
+	for _, word := range []string{"{result-dir}", "{result} - 720p.mp4"} {
+		if !(Line{Words: []string{"program", word}}).HasStrayResult() {
+			t.Errorf("without --results, %s has no warning", word)
+		}
+	}
 	code := Line{Words: []string{"python3", "-c", "print(f'{result}')"}}
 	if found := code.Warnings(); found != nil {
 		t.Errorf("a program's own braces have the warnings %v", found)
@@ -69,5 +78,44 @@ func TestLikelyMistakesWithTheResultAreNamed(t *testing.T) {
 	misspelled := Line{Words: []string{"cp", "{}", "{results}.txt"}, HasResults: true}
 	if err := misspelled.Validate(); err == nil || !strings.Contains(err.Error(), "write {result}") {
 		t.Errorf("the misspelled placeholder has the error %v", err)
+	}
+}
+
+func TestArgumentMayBeginWithItsOnlyPlaceholderUnlessItIsCode(t *testing.T) {
+	for words, isAccepted := range map[string]bool{
+		"ffmpeg,-i,{},{result} - 720p.mp4":   true,
+		"ffmpeg,-c,copy,{result} (copy).mp4": true,
+		"convert,{}[0],-write,{result} 1":    true,
+		"zip,-r,{result-dir}/all pages.zip":  true,
+		"sh,-c,cp $1 $2,sh,{},{result} (1)":  true,
+		"sh,script,-c,copy,{result} (1)":     true,
+		"program,{} {result}":                false,
+		"program,{} {}":                      false,
+		"program,cat {}":                     false,
+		"program,cd {result-dir}; ls":        false,
+		"sh,-c,{} | wc":                      false,
+		"python3,-c,{result-dir} + 1":        false,
+		"perl,-lane,{} print":                false,
+		"node,--eval,{} + 1":                 false,
+		"pwsh,-Command,{} | sort":            false,
+		"env,bash,-cex,{} | wc":              false,
+		"bash,-c,-o,pipefail,--,{} | wc":     false,
+	} {
+		if err := (Line{Words: strings.Split(words, ","), HasResults: true}).Validate(); (err == nil) != isAccepted {
+			t.Errorf("%s: got %v", words, err)
+		}
+	}
+}
+
+func TestArgumentsThatNameFilesInTheCurrentDirectoryAreNamed(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if err := os.WriteFile("convert", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for word, warnings := range map[string]int{"convert": 1, "./convert": 1, "--script=convert": 1, "missing": 0, ".": 0, "": 0, "{}": 0, dir: 0} {
+		if found := (Line{Words: []string{"convert", word}}).RelativeArguments(); len(found) != warnings {
+			t.Errorf("%q: got %v", word, found)
+		}
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownGroup starts a command in its own process group, so that Ctrl-C does not reach it. The kernel
-// kills the command, but not its children, when this process dies.
+// ownGroup starts a command in its own session and process group. Ctrl-C does not reach it, and a prompt on /dev/tty fails
+// instead of stopping it. The kernel kills the command, but not its children, when this process dies.
 func ownGroup() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 }
 
 // killAttempt kills the processes that have the given NAME=value in their environment, and reports

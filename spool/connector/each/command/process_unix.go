@@ -20,6 +20,9 @@ const (
 	resultExample = `sh -c 'gzip -c "$1" > "$2"' sh "{}" "{result}.gz"`
 )
 
+// scratchVariables lists the variables that name a scratch directory.
+var scratchVariables = []string{"TMPDIR", "PWD"}
+
 // checkSystem accepts every line.
 func (Line) checkSystem() error { return nil }
 

@@ -25,6 +25,34 @@ func (l Line) FindProgram() error {
 	return err
 }
 
+// WithAbsoluteProgram returns the words with a program that does not depend on the current directory.
+func (l Line) WithAbsoluteProgram() ([]string, error) {
+	if filepath.Base(l.Words[0]) == l.Words[0] { // FindProgram accepts only an absolute directory of $PATH
+		return l.Words, nil
+	}
+	program, err := filepath.Abs(l.Words[0])
+	return append([]string{program}, l.Words[1:]...), err
+}
+
+// RelativeArguments returns a warning for each argument that names a file in the current directory, also as the value in
+// --option=value. A command in a scratch directory would miss that file.
+func (l Line) RelativeArguments() (found []error) {
+	for _, word := range l.Words[1:] {
+		if _, value, hasValue := strings.Cut(word, "="); hasValue && strings.HasPrefix(word, "-") {
+			word = value
+		}
+		if filepath.IsAbs(word) || filepath.Clean(word) == "." {
+			continue
+		}
+		path, absErr := filepath.Abs(word)
+		if _, err := os.Lstat(word); err == nil && absErr == nil {
+			found = append(found, fmt.Errorf("with --scratch, the command runs in an empty directory and will not find %q; "+
+				"if that argument is a path, write %s", word, message.ShellWord(path)))
+		}
+	}
+	return found
+}
+
 // programHeadBytes is how much of a program Linux reads to find its interpreter.
 const programHeadBytes = 256
 

@@ -28,6 +28,8 @@ type Attempt struct {
 	Group Group
 	// Env has the variables, as NAME=value, that the command gets in addition to this process's variables.
 	Env []string
+	// Scratch, if set, is the command's current directory and its directory for temporary files.
+	Scratch string
 	// Stdout and Stderr receive the command's output. After an error, the command's next write fails.
 	Stdout, Stderr io.Writer
 	// Timeout limits the run time. 0 means no limit.
@@ -107,6 +109,12 @@ func (a Attempt) command(ctx context.Context) (cmd *exec.Cmd, opened []*os.File,
 	}
 	cmd = exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Env = append(append(os.Environ(), a.Env...), a.Group.Variable)
+	if a.Scratch != "" {
+		cmd.Dir = a.Scratch
+		for _, name := range scratchVariables {
+			cmd.Env = append(cmd.Env, name+"="+a.Scratch)
+		}
+	}
 	if err := prepare(cmd, a.Line, a.Paths); err != nil {
 		return nil, nil, err
 	}

@@ -36,6 +36,10 @@ input. No shell runs the command. Its environment has these variables:
   RELAY_FILE_ID             the same for all attempts and all copies of a file
   RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file
   RELAY_RESULTS             with --results, the directory for the results
+  RELAY_SLOT                from 1 to --parallel; no other running command has it
+
+The command has no terminal. All commands share the current directory and
+$TMPDIR, so give --scratch to a script that keeps files there.
 
 The command's exit code decides what happens to the file:
   0         Success. The file is removed.
@@ -46,9 +50,10 @@ The command's exit code decides what happens to the file:
 
 With --results, every file that a successful command has written at {result} or
 in $RELAY_RESULTS is published. {result} ends in the input's name without its
-extension. With --out, the standard output is published under the input's name.
-An output is published once and whole, and replaces nothing. After a crash, the
-command can run again for a file, so it should be safe to repeat.
+extension, and {result-dir} is its directory. With --out, the standard output is
+published under the input's name. An output is published once and whole, and
+replaces nothing. After a crash, the command can run again for a file, so it
+should be safe to repeat.
 
 With --ordered, a file starts only after the earlier files are done. The inbox
 needs the option numbered. With --by-sender and --key, a file waits only for
@@ -99,7 +104,8 @@ func NewEach() *cobra.Command {
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
 	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out or --results is on a share: wait while that is not mounted")
 	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done file is")
-	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
+	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time; a script may need --scratch")
+	registerCommandFlags(cmd, &cfg)
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cli.DurationVar(cmd, &cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cli.DurationVar(cmd, &cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
@@ -125,6 +131,11 @@ func NewEach() *cobra.Command {
 		}
 		return dispatchEach(ctx, c, &cfg, &to, &asService)
 	})
+}
+
+// registerCommandFlags declares the flags that are the same for each and work.
+func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
+	cmd.Flags().BoolVar(&cfg.Scratch, "scratch", false, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
 }
 
 // dispatchEach validates the command line, and then runs it, checks it or changes its service.
@@ -157,7 +168,9 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 		return cli.Usage(err)
 	}
 	if !asService.check { // --start has printed them
-		for _, warning := range cfg.Warnings() {
+		given := *cfg
+		given.Scratch = cfg.Scratch && !asService.start // --start makes relative paths absolute
+		for _, warning := range given.Warnings() {
 			errorPrinter(c.Stderr, "each")(warning)
 		}
 	}
@@ -196,23 +209,35 @@ func runEach(ctx context.Context, c *cli.Call, cfg each.Config) error {
 }
 
 // notifySignals returns a context that the first SIGTERM or SIGINT ends, and one that the second ends.
+// SIGHUP counts only as a first signal, because the kernel and the shell may both send it for one closed terminal.
 func notifySignals(parent context.Context) (ctx, kill context.Context, release func()) {
 	kill, killNow := context.WithCancel(context.WithoutCancel(parent))
 	ctx, stop := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+	hangUps := make(chan os.Signal, 1)
+	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		signal.Notify(hangUps, syscall.SIGHUP)
+	}
+	// A write to a closed pipe now fails instead of ending the process, up to the last message. The commands would inherit
+	// signal.Ignore.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	go func() {
-		for _, end := range []context.CancelFunc{stop, killNow} {
-			select {
-			case <-signals:
-				end()
-			case <-kill.Done():
-				return
-			}
+		select {
+		case <-signals:
+		case <-hangUps:
+		case <-kill.Done():
+		}
+		stop()
+		select {
+		case <-signals:
+			killNow()
+		case <-kill.Done():
 		}
 	}()
 	return ctx, kill, func() {
 		signal.Stop(signals)
+		signal.Stop(hangUps)
 		stop()
 		killNow()
 	}

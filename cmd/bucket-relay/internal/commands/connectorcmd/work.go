@@ -25,18 +25,20 @@ or in $` + invitationVariable + `.
 
 {} is replaced by the path of the job's file. If the invitation has --send, every
 file that the command writes at {result} or in $RELAY_RESULTS is sent there. A
-command that prints its result needs --stdout. The variables and exit codes are
-the same as for 'bucket-relay each'.
+command that prints its result needs --stdout. {result-dir}, the variables and
+the exit codes are the same as for 'bucket-relay each'. Give --scratch to a script
+that keeps files in its current directory or in $TMPDIR.
 
 The sender keeps each file until its results have arrived, so a worker may be
 killed at any time. Its jobs then run again elsewhere. On the sender,
 'bucket-relay wait --processed' waits for a batch, and
 'bucket-relay dead ls --workers' lists the failed jobs with their error texts.
 
-After SIGTERM or Ctrl-C, running jobs have --grace to finish. The worker sends
-their results, leaves the pool and removes its directory. A second signal ends
-these waits. If results are still unsent, the worker keeps its directory and
-exits with 3. The next worker that starts there takes it over, as after a kill.`
+After SIGTERM, SIGHUP or Ctrl-C, running jobs have --grace to finish. The worker
+sends their results, leaves the pool and removes its directory. A further SIGTERM
+or Ctrl-C ends these waits. If results are still unsent, the worker keeps its
+directory and exits with 3. The next worker that starts there takes it over, as
+after a kill.`
 
 const (
 	invitationVariable = "BUCKET_RELAY_INVITATION"
@@ -73,7 +75,8 @@ func NewWork(version string) *cobra.Command {
 		ValidArgsFunction: cli.FirstArgOnly(cli.AnyFiles),
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&o.Each.Parallel, "parallel", each.DefaultParallel, "maximum number of jobs that run at a time")
+	flags.IntVar(&o.Each.Parallel, "parallel", each.DefaultParallel, "maximum number of jobs that run at a time; a script may need --scratch")
+	registerCommandFlags(cmd, &o.Each)
 	flags.IntVar(&o.Each.Tries, "tries", defaultWorkTries, "number of failed attempts before a job has failed")
 	cli.DurationVar(cmd, &o.Each.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cli.DurationVar(cmd, &o.Each.Grace, "grace", defaultWorkGrace, "time that running jobs have to finish after a signal")
@@ -152,7 +155,6 @@ func (o *workFlags) completeEach(c *cli.Call, command []string) error {
 	o.Each.Subdirectories = true
 	o.Each.SendErrors = true
 	o.Each.HasResults = hasResults && !o.hasStdout
-	o.Each.RejectsHidden = true
 	for _, name := range []string{"stdout", "empty", "keep-empty"} {
 		if !hasResults && c.Cmd.Flags().Changed(name) {
 			return fmt.Errorf("--%s needs an invitation with --send", name)

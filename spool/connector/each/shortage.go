@@ -1,0 +1,147 @@
+package each
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+)
+
+// A full disk normally says nothing about an input, so all files wait. An attempt that has filled the disk itself would
+// do so again for ever. This file tells the two apart. It adds up the attempt's files instead of measuring the disk after
+// their removal, because parallel attempts free space too, and some file systems free it late.
+
+// errFillsDisk is returned for an attempt whose own files have caused a shortage of space.
+var errFillsDisk = errors.New("the attempt's own files have filled the disk")
+
+func fillsDisk(path string) error {
+	return fmt.Errorf("%w of %s; provide more space, lower --parallel, or make the command write less", errFillsDisk, path)
+}
+
+// isShort reports whether a disk has less than the space that a node keeps free by default.
+func isShort(space disk.Space) bool { return space.Shortage(space.Reserve(), 0) != "" }
+
+// lacksSpace is like isShort for the disk of a directory. Other steps report a disk that has failed.
+func lacksSpace(dir disk.Dir) bool {
+	space, err := dir.Space()
+	return err == nil && isShort(space)
+}
+
+// ownEntry is a file or directory that is deleted after a failed attempt.
+type ownEntry struct {
+	parent disk.Dir
+	name   string
+}
+
+// addTo adds the space that the removal of the entry would free. It skips what it cannot read.
+func (e ownEntry) addTo(space *disk.Space, device uint64) {
+	st, err := e.parent.Stat(e.name)
+	if err != nil || st.Dev != device {
+		return
+	}
+	if runtime.GOOS != "linux" { // only Linux states the allocated bytes
+		st.Used = st.Size
+	}
+	space.FreeInodes++
+	if !st.Mode.IsDir() {
+		space.FreeBytes += st.Used / int64(max(st.Links, 1))
+		return
+	}
+	space.FreeBytes += st.Used
+	_ = withSub(e.parent, e.name, func(dir disk.Dir) error {
+		return disk.Each(dir, func(below disk.Entry) error {
+			ownEntry{dir, below.Name}.addTo(space, device)
+			return nil
+		})
+	})
+}
+
+// eachLeftover visits the entries that the command has created beside its input and beside the input's directories.
+func (in *input) eachLeftover(visit func(ownEntry)) {
+	elements := strings.Split(in.name, "/")
+	for depth := 1; depth < len(elements); depth++ {
+		dir, err := in.dir.OpenDir(strings.Join(elements[:depth], "/"))
+		if err != nil {
+			return // deleteWorkDir deals with the rest
+		}
+		_ = disk.Each(dir, func(e disk.Entry) error {
+			if e.Name != elements[depth] {
+				visit(ownEntry{dir, e.Name})
+			}
+			return nil
+		})
+		_ = dir.Close() // nothing in it needs to be durable
+	}
+}
+
+// eachOwnEntry visits all that the attempt has written.
+func (in *input) eachOwnEntry(visit func(ownEntry)) {
+	in.eachLeftover(visit)
+	if in.scratch != nil {
+		visit(ownEntry{in.scratch.parent, in.scratch.name})
+	}
+	if out := in.output; out != nil {
+		visit(ownEntry{out.outbox.Stage, out.names.part})
+		if out.names.job != "" {
+			visit(ownEntry{out.outbox.Stage, out.names.job})
+		}
+	}
+}
+
+// checkOwnFiles returns errFillsDisk if the removal of the attempt's files would end a shortage of space.
+func (in *input) checkOwnFiles() error {
+	disks := []disk.Dir{in.dir}
+	if in.output != nil {
+		disks = []disk.Dir{in.output.outbox.Root, in.dir}
+	}
+	for _, dir := range disks {
+		space, spaceErr := dir.Space()
+		st, statErr := dir.Self()
+		if spaceErr != nil || statErr != nil || !isShort(space) {
+			continue
+		}
+		in.eachOwnEntry(func(e ownEntry) { e.addTo(&space, st.Dev) })
+		if !isShort(space) {
+			return fillsDisk(dir.Path())
+		}
+	}
+	return nil
+}
+
+// makeRoom deletes the leftovers of a failed attempt ahead of its work directory if the disk is full. The input could not
+// move otherwise.
+func (r *runner) makeRoom(in *input) {
+	if in.checkInput() != nil || !isDiskFull(in.dir) { // a leftover may be the input
+		return
+	}
+	defer r.store.fullDisk.beginIfFull(in.dir)()
+	in.eachLeftover(func(e ownEntry) { _ = removeTree(e.parent, e.name) }) // deleteWorkDir deals with the rest
+}
+
+// hasRoom reports whether the disks of the inbox and the outbox have free space.
+func (r *runner) hasRoom() bool {
+	if lacksSpace(r.store.each) {
+		return false
+	}
+	if r.cfg.Out == "" {
+		return true
+	}
+	out, err := r.cfg.seams.open(r.cfg.Out)
+	if err != nil {
+		return true // the attempts report that
+	}
+	defer func() { _ = out.Close() }() // only read
+	return !lacksSpace(out)
+}
+
+// checkRoom clears the blocker of a pause for space once there is room. No attempt may follow that would clear it,
+// because the files can have moved to other workers.
+func (r *runner) checkRoom() {
+	if r.awaitsRoom && r.hasRoom() {
+		r.awaitsRoom = false
+		r.status.set(&r.blocker, connector.Blocker{})
+	}
+}
