@@ -23,6 +23,8 @@ const (
 	outputLogVersion = 1
 	// maxOutputLogBytes is the size at which the log replaces its predecessor.
 	maxOutputLogBytes = 8 << 20
+	// maxCachedLogBytes takes its place with Config.Cache, so that a worker's directory stays small.
+	maxCachedLogBytes = 256 << 10
 	// maxLoggedNames limits each list of names in a [Publication].
 	maxLoggedNames = 100
 )
@@ -119,7 +121,11 @@ type outputLog struct {
 
 // logPublication adds a publication to the journal's log, and reports the first error.
 func (s *store) logPublication(p Publication, report func(error)) {
-	err := s.outputLog.add(s.each, p)
+	maxBytes := int64(maxOutputLogBytes)
+	if s.cache != nil {
+		maxBytes = maxCachedLogBytes
+	}
+	err := s.outputLog.add(s.each, p, maxBytes)
 	if err == nil {
 		return
 	}
@@ -129,14 +135,14 @@ func (s *store) logPublication(p Publication, report func(error)) {
 }
 
 // add appends a line to the log in a journal.
-func (l *outputLog) add(journal disk.Dir, p Publication) error {
+func (l *outputLog) add(journal disk.Dir, p Publication, maxBytes int64) error {
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.appendLocked(journal, outputLogFile, maxOutputLogBytes, connector.AppendLine(nil, string(text))); err != nil {
+	if err := l.appendLocked(journal, outputLogFile, maxBytes, connector.AppendLine(nil, string(text))); err != nil {
 		return err
 	}
 	if p.IsPlan && len(p.LeftOut) > 0 {
@@ -199,7 +205,8 @@ func (l *outputLog) closeLocked() error {
 	return err
 }
 
-// Publications visits the logged publications of an inbox, the oldest first. The log has at least the latest 8 MiB.
+// Publications visits the logged publications of an inbox, the oldest first. The log has at least the latest 8 MiB,
+// or 256 KiB with [Config.Cache].
 func Publications(ctx context.Context, inbox string, visit func(Publication)) error {
 	d, err := DeadLetters{Inbox: inbox}.open()
 	if err != nil {

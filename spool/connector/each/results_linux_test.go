@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
@@ -444,6 +445,20 @@ func TestForeignResultsAreDeletedOnlyIfTheyAreIncompleteOrHaveLeft(t *testing.T)
 	}
 }
 
+func TestOutputLogOfAWorkerStaysSmall(t *testing.T) {
+	t.Parallel()
+	journal, err := disk.Open(disktest.MemDir(t))
+	mustSucceed(t, err)
+	s := &store{each: journal, cache: new(cache.Jobs)}
+	for range 1000 {
+		s.logPublication(Publication{Input: strings.Repeat("x", 1000)}, func(err error) { t.Error(err) })
+	}
+	st, err := journal.Stat(outputLogFile)
+	if mustSucceed(t, err, s.outputLog.close(), journal.Close()); st.Size > maxCachedLogBytes+2000 {
+		t.Errorf("the log has %d bytes", st.Size)
+	}
+}
+
 func TestOutputLogIsBoundedAndSurvivesATornLine(t *testing.T) {
 	t.Parallel()
 	path := disktest.MemDir(t)
@@ -454,7 +469,7 @@ func TestOutputLogIsBoundedAndSurvivesATornLine(t *testing.T) {
 		f, err := os.OpenFile(filepath.Join(path, outputLogFile), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
 		mustSucceed(t, err)
 		_, err = f.WriteString(before)
-		mustSucceed(t, err, f.Close(), log.add(journal, Publication{Version: outputLogVersion, Input: before[:1]}), log.close())
+		mustSucceed(t, err, f.Close(), log.add(journal, Publication{Version: outputLogVersion, Input: before[:1]}, maxOutputLogBytes), log.close())
 	}
 	var inputs []string
 	mustSucceed(t, readOutputLog(t.Context(), journal, func(p Publication) { inputs = append(inputs, p.Input) }))

@@ -166,3 +166,16 @@ func TestResumedWorkerDoesNotRepeatACancelledJob(t *testing.T) {
 		}
 	})
 }
+
+// With a node's default, the history would grow for 70,000 jobs.
+func TestHistoryOfAWorkerIsLimitedToAMegabyte(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1)
+		f.submit(healthy, time.Second)
+		if limit := f.awaitRun(0).process.Load().site.Log.HistoryBytes; limit == 0 || limit > 1e6 {
+			t.Errorf("the limit is %d bytes", limit)
+		}
+		f.awaitOutcomes(time.Minute)
+	})
+}

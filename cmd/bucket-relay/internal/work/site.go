@@ -63,6 +63,10 @@ type siteRule struct {
 // heartbeat is shorter than a site's default, so that the members soon notice that a worker has vanished.
 const heartbeat = "10s"
 
+// historyBytes is the least that a node allows. The senders have the lasting history, and a worker's directory must not
+// grow with the number of jobs.
+const historyBytes = 1e6
+
 // prepareDir returns a directory with the configuration of the worker's node. It uses the first parent that is suitable.
 func prepareDir(cfg Config, servers []string) (*dir, config.Config, error) {
 	_, token, err := keyring.FromToken(cfg.Invitation.Token)
@@ -143,6 +147,7 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 	if err != nil {
 		return none, err
 	}
+	site.Log.HistoryBytes = historyBytes
 	site.Collectors[0].IsOfWork = true
 	site.Collectors[0].Tries = cfg.Each.Tries
 	if problems := (preflight.Check{Config: site}).ProbeSpools(func(config.SpoolProbe) bool { return true }); len(problems) > 0 {
