@@ -19,12 +19,14 @@ contents:
   - { src: bucket-relay.service, dst: /usr/lib/systemd/system/bucket-relay.service }
   - { src: bucket-relay-each@.service, dst: /usr/lib/systemd/system/bucket-relay-each@.service }
   - { src: bucket-relay-fetch@.service, dst: /usr/lib/systemd/system/bucket-relay-fetch@.service }
+  - { src: bucket-relay-work@.service, dst: /usr/lib/systemd/system/bucket-relay-work@.service }
   - { src: bucket-relay-prepare.service, dst: /usr/lib/systemd/system/bucket-relay-prepare.service }
   - { src: bucket-relay-rebind.service, dst: /usr/lib/systemd/system/bucket-relay-rebind.service }
   - { src: sysusers.conf, dst: /usr/lib/sysusers.d/bucket-relay.conf }
   - { dst: /etc/bucket-relay, type: dir }
   - { dst: /etc/bucket-relay/each, type: dir, file_info: { mode: 0700 } }
   - { dst: /etc/bucket-relay/fetch, type: dir, file_info: { mode: 0700 } }
+  - { dst: /etc/bucket-relay/work, type: dir, file_info: { mode: 0700 } }
   # init, join and add rewrite the configuration. dpkg would ask about such a conffile whenever the sample changes,
   # so postinstall.sh copies the sample instead. rpm never asks, and would rename a file that the package gives up.
   - { src: relay.yaml, dst: /usr/share/bucket-relay/relay.yaml, packager: deb }

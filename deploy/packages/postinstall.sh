@@ -33,4 +33,6 @@ if [ -d /run/systemd/system ]; then
   # A new installation is not configured yet, so only a running service is restarted.
   systemctl try-restart bucket-relay || echo "bucket-relay was not restarted: see 'systemctl status bucket-relay'" >&2
   systemctl try-restart 'bucket-relay-each@*' 'bucket-relay-fetch@*' || echo "a service of each or fetch was not restarted: see 'systemctl --failed'" >&2
+  # A worker may need its --grace and --flush-timeout to stop, which must not hold up the package manager.
+  systemctl try-restart --no-block 'bucket-relay-work@*' || echo "a service of work was not restarted: see 'systemctl --failed'" >&2
 fi

@@ -9,8 +9,8 @@ fi
 [ -d /run/systemd/system ] || exit 0
 case $1 in
   remove | 0)
-    systemctl stop 'bucket-relay-each@*' 'bucket-relay-fetch@*' || true
-    systemctl disable bucket-relay-each@.service bucket-relay-fetch@.service || true # disables every instance
+    systemctl stop 'bucket-relay-each@*' 'bucket-relay-fetch@*' 'bucket-relay-work@*' || true
+    systemctl disable bucket-relay-each@.service bucket-relay-fetch@.service bucket-relay-work@.service || true # disables every instance
     systemctl disable --now bucket-relay || true
     ;;
 esac

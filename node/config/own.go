@@ -13,7 +13,7 @@ import (
 func StateDirs() []string { return []string{"raft", "history", "previous", CopiesDir} }
 
 // OwnPaths lists the files and directories that the node must neither send nor publish into. The service's configuration
-// directory counts as a whole, because it also has the credentials of each and fetch.
+// directory counts as a whole, because it also has the credentials of each, fetch and work.
 func (c Config) OwnPaths() disk.OwnPaths {
 	paths := disk.OwnPaths{Home: disk.OwnDir{Path: c.DataDir, Subdirs: StateDirs()}}
 	serviceDir := filepath.Dir(service.Paths().ConfigFile)
@@ -21,7 +21,7 @@ func (c Config) OwnPaths() disk.OwnPaths {
 		file = absolute("", file)
 		paths.Files = append(paths.Files, file)
 		if SamePath(filepath.Dir(file), serviceDir) {
-			paths.Config = disk.OwnDir{Path: serviceDir, Subdirs: service.Connectors()}
+			paths.Config = disk.OwnDir{Path: serviceDir, Subdirs: append(service.Connectors(), service.Worker)}
 		}
 	}
 	return paths

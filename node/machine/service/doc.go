@@ -1,4 +1,4 @@
-// Package service runs the node, each and fetch as services of the operating system.
+// Package service runs the node, each, fetch and work as services of the operating system.
 //
 // A [Manager] starts, stops and inspects them. No other package runs systemctl. The service's sandbox hides some
 // directories and makes most others read-only, whatever their permissions are. A [Unit] reports how the service sees the

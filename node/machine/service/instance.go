@@ -17,16 +17,16 @@ import (
 const (
 	// ConfigDir is the directory that the templates hide, except for the instance's own directory in it.
 	ConfigDir = "/etc/bucket-relay"
-	// UnitVariable holds the name of the unit in the environment of the node and of an instance of each.
+	// UnitVariable holds the name of the unit in the environment of the node and of an instance of each or work.
 	UnitVariable = "BUCKET_RELAY_UNIT"
 	// instanceDropIn sorts after the template's drop-in, and before the operator's override.conf.
 	instanceDropIn = "60-start.conf"
 	runtimeUnitDir = "/run/systemd/system"
 )
 
-// Instance is a service of the packaged template for each or fetch.
+// Instance is a service of the packaged template for each, fetch or work.
 type Instance struct {
-	Command string // one of [Connectors]
+	Command string // one of [Connectors], or [Worker]
 	Name    string
 }
 
@@ -48,7 +48,7 @@ func (i Instance) DropInFile() string {
 
 func (i Instance) fullName() string { return i.Unit() + ".service" }
 
-// HasTemplate reports whether systemd runs and has the template for each or fetch.
+// HasTemplate reports whether systemd runs and has the template for each, fetch or work.
 func HasTemplate(ctx context.Context, command string) bool {
 	return systemd{runDir: runtimeUnitDir}.isBooted() && systemctl(ctx, "cat", Instance{command, "any"}.fullName()) == nil
 }

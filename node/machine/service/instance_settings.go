@@ -24,6 +24,7 @@ type InstanceSettings struct {
 	MountPoints []string      // see Settings
 	RunsCommand bool          // the instance runs a program of the operator
 	Grace       time.Duration // how long its work may continue after SIGTERM
+	MayEnd      bool          // after a successful exit, the instance stays stopped until the next boot
 }
 
 // stopMargin is the time for the shutdown after the grace. The template allows the same after the default grace.
@@ -57,7 +58,7 @@ func (s InstanceSettings) needsSharedTemp(path string) bool {
 	return slices.Contains(tempDirs, path)
 }
 
-// DropIn returns the text of the drop-in for an instance of each or fetch.
+// DropIn returns the text of the drop-in for an instance of a command.
 func (s InstanceSettings) DropIn(command string) string {
 	lines := []string{"# Written by --start, which replaces this file.", "[Service]", "EnvironmentFile=-" + ConfigDir + "/" + command + "/%i/" + EnvironmentFile}
 	if s.RunsCommand {
@@ -67,6 +68,9 @@ func (s InstanceSettings) DropIn(command string) string {
 	}
 	if s.Grace > 0 {
 		lines = append(lines, fmt.Sprintf("TimeoutStopSec=%.0fs", (s.Grace+stopMargin).Seconds()))
+	}
+	if s.MayEnd {
+		lines = append(lines, "Restart=on-failure")
 	}
 	dirs := slices.DeleteFunc(slices.Clone(s.Writable), s.needsSharedTemp)
 	lines = append(lines, Settings{Dirs: dirs, MountPoints: s.MountPoints}.sandboxSettings()...)

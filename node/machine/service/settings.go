@@ -16,16 +16,23 @@ const (
 	DropInFile = UnitDir + "/" + unitName + ".d/50-setup.conf"
 )
 
-// Connectors returns the commands that have a systemd template.
+// Worker is the command whose template is independent of the node: it gets neither the node's user nor its directories.
+const Worker = "work"
+
+// Connectors returns the commands whose systemd templates follow the node's settings.
 func Connectors() []string { return []string{"each", "fetch"} }
 
 // DropIns returns the path of the node's drop-in, followed by the paths for the templates.
 func DropIns(node string) []string {
 	paths := []string{node}
 	for _, name := range Connectors() {
-		paths = append(paths, filepath.Join(node, "..", "..", "bucket-relay-"+name+"@.service.d", filepath.Base(node)))
+		paths = append(paths, templateDropIn(node, name))
 	}
 	return paths
+}
+
+func templateDropIn(node, command string) string {
+	return filepath.Join(node, "..", "..", "bucket-relay-"+command+"@.service.d", filepath.Base(node))
 }
 
 // Settings are the differences between a node and the packaged unit. Each field may be empty.

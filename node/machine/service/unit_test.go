@@ -123,9 +123,12 @@ func TestUnitsNameTheirOutput(t *testing.T) {
 }
 
 // An attempt that ends during a stop does not count, so the file would be retried at once and forever.
-func TestEachOutlivesACommandThatExhaustsTheMemory(t *testing.T) {
-	if text, err := os.ReadFile("../../../deploy/bucket-relay-each@.service"); !strings.Contains(string(text), "\nOOMPolicy=continue\n") {
-		t.Errorf("the unit lacks OOMPolicy=continue (%v)", err)
+func TestServicesOutliveACommandThatExhaustsTheMemory(t *testing.T) {
+	for _, command := range []string{"each", Worker} {
+		text, err := os.ReadFile("../../../deploy/bucket-relay-" + command + "@.service")
+		if !strings.Contains(string(text), "\nOOMPolicy=continue\n") {
+			t.Errorf("the unit of %s lacks OOMPolicy=continue (%v)", command, err)
+		}
 	}
 }
 

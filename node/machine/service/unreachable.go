@@ -68,6 +68,7 @@ func (s systemd) override(probe func([]string) map[string]error) (unreachable ma
 // includes a removed instance that still has a copy.
 func (s systemd) dropInNames() []string {
 	names := dropInsIn("")
+	names = append(names, templateDropIn(names[0], Worker)) // it exists only as a copy, which omits packagedDir
 	for _, dir := range []string{s.unitDir, s.overrideDir} {
 		paths, _ := filepath.Glob(filepath.Join(dir, Instance{"*", "*"}.fullName()+".d", instanceDropIn)) // the pattern is valid
 		for _, path := range paths {

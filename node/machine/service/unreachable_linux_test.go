@@ -48,6 +48,9 @@ func TestUnreachableDirectoriesAreOmittedUntilTheyReturn(t *testing.T) {
 	if text := start("/srv", true); !strings.Contains(text, "\nReadWritePaths=\n") {
 		t.Errorf("got\n%s", text)
 	}
+	if text, err := os.ReadFile(templateDropIn(override, Worker)); !strings.Contains(string(text), "\nReadWritePaths=\n") {
+		t.Errorf("a worker depends on /srv: %v\n%s", err, text)
+	}
 	if text := start("none", true); text != "" {
 		t.Errorf("got\n%s", text)
 	}

@@ -39,7 +39,7 @@ func TestUsersOfANameServiceAreFoundAndTheirHomesGuarded(t *testing.T) {
 
 func TestUnitsKeepTheSharedMemoryOfTheirUser(t *testing.T) {
 	removes := regexp.MustCompile(`(?m)^(RemoveIPC|DynamicUser)=`) // the second implies the first
-	for _, name := range []string{"bucket-relay", "bucket-relay-each@", "bucket-relay-fetch@"} {
+	for _, name := range []string{"bucket-relay", "bucket-relay-each@", "bucket-relay-fetch@", "bucket-relay-work@"} {
 		if unit, err := os.ReadFile("../../../../deploy/" + name + ".service"); err != nil || removes.Match(unit) {
 			t.Errorf("%s: setting %q, error %v", name, removes.Find(unit), err)
 		}

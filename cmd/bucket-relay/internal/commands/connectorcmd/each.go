@@ -90,7 +90,7 @@ func NewEach() *cobra.Command {
 				return nil
 			}
 			if cmd.ArgsLenAtDash() > 1 && len(asService.allow) > 0 {
-				return cli.Usage(errors.New("--allow takes one path; repeat the flag, or put a pattern of devices in quotes, as in --allow '/dev/nvidia*'"))
+				return cli.Usage(errAllowTakesOne)
 			}
 			if at := cmd.ArgsLenAtDash(); at != 1 || len(args) < 2 {
 				return cli.Usage(errors.New(`give the inbox, then -- and the command or else --to URL, for example: bucket-relay each /srv/in -- import-order "{}"`))
@@ -168,11 +168,7 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 		return cli.Usage(err)
 	}
 	if !asService.check { // --start has printed them
-		given := *cfg
-		given.Scratch = cfg.Scratch && !asService.start // --start makes relative paths absolute
-		for _, warning := range given.Warnings() {
-			errorPrinter(c.Stderr, "each")(warning)
-		}
+		asService.printWarnings(c, *cfg)
 	}
 	switch {
 	case asService.start:

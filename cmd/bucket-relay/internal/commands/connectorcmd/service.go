@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/node/machine/service/device"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
@@ -32,7 +33,9 @@ const checkFlag = "check-service"
 // mentionedFlag names a device that the trial tests, but does not require.
 const mentionedFlag = "check-device"
 
-// serviceFlags are the flags that turn each or fetch into a service.
+var errAllowTakesOne = errors.New("--allow takes one path; repeat the flag, or put a pattern of devices in quotes, as in --allow '/dev/nvidia*'")
+
+// serviceFlags are the flags that turn each, fetch or work into a service.
 type serviceFlags struct {
 	start, stop, check bool
 	allow, env         []string
@@ -41,11 +44,13 @@ type serviceFlags struct {
 	set                *pflag.FlagSet
 }
 
-// job is the part of --start and --stop that differs between each and fetch.
+// job is the part of --start and --stop that differs between each, fetch and work.
 type job struct {
-	newCommand func() *cobra.Command
-	// identify returns the canonical arguments that distinguish a service from the others. The source of files is first.
-	identify  func(flags *pflag.FlagSet) []string
+	// identity distinguishes a service from the others. The source of files is first.
+	identity []string
+	// identify returns the identity of an instance, and the arguments that select it for --stop. Both are nil if the
+	// instance has no arguments.
+	identify  func(instance.Installed) (identity, args []string)
 	nameHint  string
 	url       string // of the server, or ""
 	server    *serverFlags
@@ -54,22 +59,29 @@ type job struct {
 	complete func(p *instance.Plan) (first string, last []string, err error)
 	// afterStop tidies up, and returns notes for the operator.
 	afterStop func() []string
+	// afterChange returns notes about the service that --start has replaced. It may be nil.
+	afterChange func() []string
 }
 
+// register adds the flags. Only a command that logs in to SFTP servers gets --host-key.
 func (s *serviceFlags) register(cmd *cobra.Command) {
 	f := pflag.NewFlagSet("service", pflag.ContinueOnError)
 	f.BoolVar(&s.start, "start", false, "install this command line as a service and start it, or change that service")
 	f.BoolVar(&s.stop, "stop", false, "stop that service, and remove it with its copies of the credentials")
 	f.StringArrayVar(&s.allow, "allow", nil, "with --start, open the sandbox for this further `PATH`, which may be a device; may be repeated")
 	f.StringArrayVar(&s.env, "env", nil, "with --start, give the service the variable `NAME=VALUE`, or NAME with its current value; may be repeated")
-	f.StringVar(&s.hostKey, "host-key", "", "with --start, trust the SFTP server's host key if it has this `FINGERPRINT`, without asking")
+	completed := []string{"env"}
+	if cmd.Name() != service.Worker {
+		f.StringVar(&s.hostKey, "host-key", "", "with --start, trust the SFTP server's host key if it has this `FINGERPRINT`, without asking")
+		completed = append(completed, "host-key")
+	}
 	f.BoolVar(&s.check, checkFlag, false, "test the arguments and exit")
 	f.Lookup(checkFlag).Hidden = true
 	f.StringArrayVar(&s.mentioned, mentionedFlag, nil, "test this device too")
 	f.Lookup(mentionedFlag).Hidden = true
 	s.set = f
 	cli.AddFlagGroup(cmd, "Flags for a service", f)
-	cli.NoCompletion(cmd, "env", "host-key")
+	cli.NoCompletion(cmd, completed...)
 }
 
 func (s *serviceFlags) validate(flags *pflag.FlagSet, url string) error {
@@ -93,6 +105,14 @@ func (s *serviceFlags) validate(flags *pflag.FlagSet, url string) error {
 		return errors.New("--allow is empty")
 	}
 	return nil
+}
+
+// printWarnings prints the warnings about a command of each or work.
+func (s *serviceFlags) printWarnings(c *cli.Call, cfg each.Config) {
+	cfg.Scratch = cfg.Scratch && !s.start // --start makes relative paths absolute
+	for _, warning := range cfg.Warnings() {
+		errorPrinter(c.Stderr, c.Cmd.Name())(warning)
+	}
 }
 
 var variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
@@ -133,25 +153,28 @@ func (s *serviceFlags) run(ctx context.Context, c *cli.Call, j job) error {
 	if err != nil {
 		return err
 	}
-	identity := j.identify(c.Cmd.Flags())
-	i, isInstalled := j.find(ctx, all, identity)
+	i, isInstalled := j.find(ctx, all)
 	switch {
 	case s.stop && !isInstalled:
 		return errors.New(strings.Join(append([]string{"no service matches these arguments"}, j.describe(all, "")...), "\n"))
 	case s.stop:
-		return stopService(ctx, c, j, i)
+		return stopService(ctx, c, j, i.Instance)
 	case !isInstalled:
-		i = service.Instance{Command: command, Name: instance.FreeName(j.nameHint, all)}
+		i.Instance = service.Instance{Command: command, Name: instance.FreeName(j.nameHint, all)}
 	}
-	result, err := s.install(ctx, c, j, i)
+	result, err := s.install(ctx, c, j, i.Instance)
 	if err != nil {
 		return err
 	}
-	result.StopCommand = stopCommand(command, identity)
+	_, args := j.identify(instance.Installed{Instance: i.Instance, Args: result.Args})
+	result.StopCommand = stopCommand(command, args)
 	if isInstalled {
 		result.Action = "changed"
 	} else {
-		result.Notes = append(result.Notes, j.describe(all, identity[0])...)
+		result.Notes = append(result.Notes, j.describe(all, j.identity[0])...)
+	}
+	if j.afterChange != nil {
+		result.Notes = append(result.Notes, j.afterChange()...)
 	}
 	return cli.Show(c, result, nil, printServiceResult)
 }
@@ -285,22 +308,30 @@ func stopService(ctx context.Context, c *cli.Call, j job, i service.Instance) er
 	return cli.Show(c, result, nil, printServiceResult)
 }
 
-// identityOf returns nil if the instance has no arguments.
-func (j job) identityOf(i instance.Installed) []string {
-	flags := j.newCommand().Flags()
+// installedFlags parses the arguments of an instance with a new command.
+func installedFlags(cmd *cobra.Command, i instance.Installed) *pflag.FlagSet {
+	flags := cmd.Flags()
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	_ = flags.Parse(i.Args) // an instance with a mistake must be repairable too
-	if flags.NArg() == 0 {
-		return nil
-	}
-	return j.identify(flags)
+	return flags
 }
 
-// find returns the instance with an identity. Among several, it prefers a running instance.
-func (j job) find(ctx context.Context, all []instance.Installed, identity []string) (found service.Instance, ok bool) {
+// byArguments returns job.identify for a command whose identity is its canonical arguments.
+func byArguments(newCommand func() *cobra.Command, canonical func(*pflag.FlagSet) []string) func(instance.Installed) (_, _ []string) {
+	return func(i instance.Installed) (identity, args []string) {
+		if flags := installedFlags(newCommand(), i); flags.NArg() > 0 {
+			identity = canonical(flags)
+		}
+		return identity, identity
+	}
+}
+
+// find returns the instance with the job's identity. Among several, it prefers a running instance.
+func (j job) find(ctx context.Context, all []instance.Installed) (found instance.Installed, ok bool) {
 	for _, i := range all {
-		if slices.Equal(j.identityOf(i), identity) && (!ok || i.IsActive(ctx)) {
-			found = i.Instance
+		identity, _ := j.identify(i)
+		if slices.Equal(identity, j.identity) && (!ok || i.IsActive(ctx)) {
+			found = i
 			ok = true
 		}
 	}
@@ -310,8 +341,8 @@ func (j job) find(ctx context.Context, all []instance.Installed, identity []stri
 // describe returns a sentence for each instance with the given source of files, or for every instance if source is "".
 func (j job) describe(all []instance.Installed, source string) (sentences []string) {
 	for _, i := range all {
-		if identity := j.identityOf(i); identity != nil && (source == "" || identity[0] == source) {
-			sentences = append(sentences, fmt.Sprintf("the service %s remains; to remove it, run: %s", i.Unit(), stopCommand(i.Command, identity)))
+		if identity, args := j.identify(i); identity != nil && (source == "" || identity[0] == source) {
+			sentences = append(sentences, fmt.Sprintf("the service %s remains; to remove it, run: %s", i.Unit(), stopCommand(i.Command, args)))
 		}
 	}
 	return sentences

@@ -30,11 +30,11 @@ import (
 func eachJob(ctx context.Context, cfg *each.Config, to *destinationFlags) job {
 	watch := each.Watch{Inbox: cfg.Inbox}
 	return job{
-		newCommand: NewEach,
-		url:        to.url,
-		server:     &to.serverFlags,
-		nameHint:   cmp.Or(accountOf(to.url), filepath.Base(strings.TrimSuffix(canonicalDir(cfg.Inbox), "/in"))),
-		identify:   func(flags *pflag.FlagSet) []string { return []string{canonicalDir(flags.Arg(0))} },
+		identity: []string{canonicalDir(cfg.Inbox)},
+		url:      to.url,
+		server:   &to.serverFlags,
+		nameHint: cmp.Or(accountOf(to.url), filepath.Base(strings.TrimSuffix(canonicalDir(cfg.Inbox), "/in"))),
+		identify: byArguments(NewEach, func(flags *pflag.FlagSet) []string { return []string{canonicalDir(flags.Arg(0))} }),
 		isWorking: func() bool {
 			activity, _ := watch.Activity() // the check reports an unusable inbox
 			return !activity.Started.IsZero()
@@ -54,7 +54,7 @@ func stopEach(ctx context.Context, c *cli.Call, inbox string, s *serviceFlags, j
 	hasSystemd := errNoService == nil && service.HasTemplate(ctx, "each")
 	if hasSystemd {
 		all, err := instance.List("each") // run explains an error
-		if _, isInstalled := j.find(ctx, all, j.identify(c.Cmd.Flags())); isInstalled || err != nil {
+		if _, isInstalled := j.find(ctx, all); isInstalled || err != nil {
 			return s.run(ctx, c, j)
 		}
 	}
@@ -175,11 +175,11 @@ func ownService() each.Service {
 func (o *fetchFlags) job(ctx context.Context, c *cli.Call) job {
 	address := c.Args[0]
 	return job{
-		newCommand: NewFetch,
-		url:        address,
-		server:     &o.server,
-		identify:   identifyFetch,
-		nameHint:   accountOf(address),
+		identity: identifyFetch(c.Cmd.Flags()),
+		url:      address,
+		server:   &o.server,
+		identify: byArguments(NewFetch, identifyFetch),
+		nameHint: accountOf(address),
 		isWorking: func() bool {
 			all, _ := fetch.Fetchers(o.cfg.Out) // the check reports an unusable outbox
 			return slices.ContainsFunc(all, func(f fetch.Fetcher) bool { return f.IsRunning && f.Source == o.location(address) })

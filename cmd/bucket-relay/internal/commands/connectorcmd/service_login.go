@@ -52,7 +52,7 @@ func (s *serviceFlags) addCredentials(ctx context.Context, c *cli.Call, j job, p
 			return err
 		}
 	}
-	key, err := sftp.ScanHostKey(ctx, cfg, p.StoredPath("known-hosts"))
+	key, err := sftp.ScanHostKey(ctx, cfg, instance.StoredPath(p.Instance, "known-hosts"))
 	if err != nil {
 		return err
 	}

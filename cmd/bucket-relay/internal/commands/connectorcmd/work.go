@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/work"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
@@ -38,7 +39,14 @@ After SIGTERM, SIGHUP or Ctrl-C, running jobs have --grace to finish. The worker
 sends their results, leaves the pool and removes its directory. A further SIGTERM
 or Ctrl-C ends these waits. If results are still unsent, the worker keeps its
 directory and exits with 3. The next worker that starts there takes it over, as
-after a kill.`
+after a kill.
+
+With sudo and --start, the command line becomes a systemd service that runs as
+the user bucket-relay, also after a reboot. It needs no init or join. It gets a
+private copy of the invitation, and its sandbox is opened for the paths and
+devices that the command line names. Nothing changes unless a check as that
+service succeeds. Each pool has one service. Repeat the whole command to change
+it, and use --stop in place of --start to remove it with its directory.`
 
 const (
 	invitationVariable = "BUCKET_RELAY_INVITATION"
@@ -54,6 +62,7 @@ const (
 type workFlags struct {
 	work.Config
 	hasStdout bool
+	asService serviceFlags
 }
 
 // NewWork returns the command work.
@@ -65,8 +74,16 @@ func NewWork(version string) *cobra.Command {
 		Long:  workHelp,
 		Example: `  bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"
   bucket-relay work farm.invite --parallel 4 --idle-exit 10m -- tesseract "{}" "{result}"
-  bucket-relay work logs.invite --stdout --empty drop -- sed -n /ERROR/p`,
+  bucket-relay work logs.invite --stdout --empty drop -- sed -n /ERROR/p
+  sudo bucket-relay work farm.invite --grace 5m --start -- ffmpeg -i "{}" "{result}.mp4"
+  sudo bucket-relay work farm.invite --stop`,
 		Args: func(cmd *cobra.Command, args []string) error {
+			if o.asService.stop && cmd.ArgsLenAtDash() < 0 && len(args) <= 1 {
+				return nil
+			}
+			if cmd.ArgsLenAtDash() > 1 && len(o.asService.allow) > 0 {
+				return cli.Usage(errAllowTakesOne)
+			}
 			if at := cmd.ArgsLenAtDash(); at < 0 || at > 1 || at == len(args) {
 				return cli.Usage(errors.New(`give the invitation, then -- and the command, for example: bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"`))
 			}
@@ -85,38 +102,61 @@ func NewWork(version string) *cobra.Command {
 	flags.BoolVar(&o.hasStdout, "stdout", false, "the result is the command's standard output, under the name of the job's file")
 	flags.StringVar((*string)(&o.Each.Empty), "empty", "", "whether a success without a result is a failure, or drops the job: `fail|drop` (default: fail; drop with --stdout)")
 	flags.BoolVar(&o.Each.KeepEmpty, "keep-empty", false, "with --stdout, send an empty result if the job's file was empty too")
-	flags.StringVar(&o.Dir, "dir", "", "create the worker's private directory in this `DIRECTORY` (default: $TMPDIR, /var/tmp or /tmp)")
+	flags.StringVar(&o.Dir, "dir", "", "create the worker's private directory in this `DIRECTORY` (default: $TMPDIR, /var/tmp or /tmp; with --start, below /var/lib/bucket-relay-work)")
 	flags.StringVar(&o.HTTP, "http", "", "serve /healthz, /readyz and /metrics at this `host:port`")
 	flags.StringVar(&o.Proxy, "proxy", "", "reach the members through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
+	o.asService.register(cmd)
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.CompleteFlag(cmd, "empty", cli.OneOf(string(each.EmptyFail), string(each.EmptyDrop)))
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "flush-timeout", "idle-exit", "http", "proxy")
-	return cli.LocalCommand(cmd, o.run)
+	return cli.LocalCommand(cmd, o.dispatch)
 }
 
-func (o *workFlags) run(ctx context.Context, c *cli.Call) (err error) {
+// dispatch validates the command line, and then runs it, checks it or changes its service.
+func (o *workFlags) dispatch(ctx context.Context, c *cli.Call) (err error) {
 	if errNoWork != nil {
 		return cli.Usage(errNoWork)
+	}
+	if err := o.asService.validate(c.Cmd.Flags(), ""); err != nil {
+		return cli.Usage(err)
+	}
+	if o.asService.stop {
+		return o.stopService(ctx, c)
 	}
 	at := c.Cmd.ArgsLenAtDash()
 	o.Invitation, err = readWorkInvitation(ctx, c, c.Args[:at])
 	if err != nil {
 		return err
 	}
-	if err := o.completeEach(c, c.Args[at:]); err != nil {
+	o.Notify = func(text string) { fmt.Fprintln(c.Stderr, console.Printable(text)) }
+	err = o.completeEach(c, c.Args[at:])
+	switch {
+	case o.asService.check && err != nil: // the sandbox may hide the program
+		return o.asService.finishCheck(c, err)
+	case err != nil:
 		return cli.Usage(err)
+	case o.asService.check:
+		return o.asService.finishCheck(c, work.Check(ctx, o.Config))
 	}
+	o.asService.printWarnings(c, o.Each)
+	if o.asService.start {
+		return o.asService.run(ctx, c, o.job(ctx, c))
+	}
+	o.Each.Service = ownService()
+	if err := instance.FillHome(); err != nil { // most commands need none of these files
+		errorPrinter(c.Stderr, "work")(err)
+	}
+	return o.run(ctx, c)
+}
+
+func (o *workFlags) run(ctx context.Context, c *cli.Call) error {
 	ctx, kill, release := notifySignals(ctx)
 	defer release()
 	t := &eachReporter{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), counts: map[each.Outcome]int{}, describe: jobText}
 	o.Each.Report = t.report
 	t.connect(&o.Each, "work")
-	for _, warning := range o.Each.Warnings() {
-		o.Each.OnError(warning)
-	}
-	o.Notify = func(text string) { fmt.Fprintln(c.Stderr, console.Printable(text)) }
 	o.Log = slog.New(slog.NewTextHandler(c.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	err = work.Run(ctx, kill, o.Config)
+	err := work.Run(ctx, kill, o.Config)
 	if err == nil || len(t.counts) > 0 {
 		fmt.Fprintf(c.Stderr, "%s in %s\n", t.summary(), console.Age(time.Since(t.started)))
 	}
@@ -125,6 +165,9 @@ func (o *workFlags) run(ctx context.Context, c *cli.Call) (err error) {
 	}
 	return err
 }
+
+var errNoInvitation = errors.New("give the invitation as a file, or in $" + invitationVariable +
+	"; create it with 'bucket-relay invite NAME --work CLUSTER' on a member")
 
 // readWorkInvitation reads the file in args, or else the variable. It hides the variable from the commands.
 func readWorkInvitation(ctx context.Context, c *cli.Call, args []string) (inv setup.Invitation, err error) {
@@ -136,7 +179,7 @@ func readWorkInvitation(ctx context.Context, c *cli.Call, args []string) (inv se
 	case len(args) > 0:
 		inv, err = launch.ReadInvitation(ctx, c, args)
 	case text == "":
-		return inv, cli.Usage(errors.New("give the invitation as a file, or in $" + invitationVariable + "; create it with 'bucket-relay invite NAME --work CLUSTER' on a member"))
+		return inv, cli.Usage(errNoInvitation)
 	default:
 		if inv, err = setup.Parse(text); err != nil {
 			err = fmt.Errorf("$%s: %w", invitationVariable, err)

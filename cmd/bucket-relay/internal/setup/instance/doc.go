@@ -1,4 +1,4 @@
-// Package instance turns a command line of each or fetch into an instance of the packaged systemd template.
+// Package instance turns a command line of each, fetch or work into an instance of the packaged systemd template.
 //
 // A [Plan] has the arguments, variables, credentials and paths of the service. [Plan.Install] first tries them in a
 // temporary unit with the service's user and sandbox, so a mistake leaves a running instance alone. [List] also finds
@@ -10,7 +10,8 @@
 //	  <name>/start-*                copies of credentials, which belong to the service's user
 //	  <name>/.check/                the same files during the trial
 //	/etc/systemd/system/bucket-relay-<command>@<name>.service.d/60-start.conf
-//	/var/lib/bucket-relay-each/<name>/   the command's HOME, with links to the files in the instance's directory
+//	/var/lib/bucket-relay-<command>/<name>/   the command's HOME, with links to the files in the instance's directory
+//	  bucket-relay-work-*/          a worker's directory, which only the worker removes
 //
 // All other files and lines belong to the operator, and survive a change and a removal.
 //

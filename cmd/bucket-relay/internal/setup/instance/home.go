@@ -15,8 +15,8 @@ import (
 // FillHome links the operator's files in an instance's directory, such as .aws or .netrc, into the instance's home
 // directory. The service calls it at its start. It does nothing unless this process has that home directory.
 func FillHome() error {
-	_, name, _ := strings.Cut(os.Getenv(service.UnitVariable), "@")
-	i := service.Instance{Command: "each", Name: name}
+	template, name, _ := strings.Cut(os.Getenv(service.UnitVariable), "@")
+	i := service.Instance{Command: strings.TrimPrefix(template, "bucket-relay-"), Name: name}
 	if name == "" || os.Getenv("HOME") != i.Home() {
 		return nil
 	}

@@ -168,6 +168,7 @@ func Remove(ctx context.Context, i service.Instance) (kept []string, _ error) {
 // ownFiles lists the files that a plan can store. A name of the operator may have the same prefix.
 var ownFiles = []string{
 	"environment", "identity", "identity-cert.pub", "passphrase-file", "password-file", "known-hosts", "aws-credentials", "aws-config",
+	"invitation",
 }
 
 func removeOwnFiles(dir string, except []string) (err error) {

@@ -43,7 +43,7 @@ func Lock(ctx context.Context) (unlock func(), _ error) {
 	}
 }
 
-// List returns the instances of each or fetch.
+// List returns the instances of each, fetch or work.
 func List(command string) (all []Installed, _ error) {
 	entries, err := os.ReadDir(filepath.Join(service.ConfigDir, command))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

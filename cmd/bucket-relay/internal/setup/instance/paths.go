@@ -27,7 +27,7 @@ var (
 	// systemPath matches the paths that an argument never opens as files. Many are not meant as paths, as in `tr / _`.
 	systemPath = regexp.MustCompile(`^/(etc|usr|var|var/lib|run|home|(dev|proc|sys)(/.*)?)?$`)
 	// secretPath matches the directories with the secrets of the node or of all instances.
-	secretPath = regexp.MustCompile(`^(/etc/bucket-relay(/each|/fetch)?|/var/lib/bucket-relay(/.*)?)$`)
+	secretPath = regexp.MustCompile(`^(/etc/bucket-relay(/each|/fetch|/work)?|/var/lib/bucket-relay(-work|/.*)?)$`)
 )
 
 // Open opens the sandbox for an existing path, and returns the absolute path. It changes no permission.

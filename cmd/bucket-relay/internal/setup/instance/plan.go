@@ -15,7 +15,7 @@ const ownPrefix = "start-"
 // Plan describes an instance as it should be.
 type Plan struct {
 	service.Instance
-	Args      []string          // follow the word each or fetch
+	Args      []string          // follow the word each, fetch or work
 	Variables map[string]string // may hold secrets
 	Settings  service.InstanceSettings
 	Needed    []string // the paths that the service must be able to read
@@ -56,8 +56,10 @@ func (p *Plan) Copy(name, source string) (string, error) {
 	return p.Store(name, content), nil
 }
 
-// StoredPath returns the absolute path at which an earlier plan has stored a file.
-func (p *Plan) StoredPath(name string) string { return filepath.Join(p.Dir(), ownPrefix+name) }
+// StoredPath returns the absolute path at which a plan has stored a file for an instance.
+func StoredPath(i service.Instance, name string) string {
+	return filepath.Join(i.Dir(), ownPrefix+name)
+}
 
 func (p *Plan) validate() error {
 	for _, arg := range p.Args {
