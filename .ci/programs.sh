@@ -1,5 +1,6 @@
 # Runs the programs of the manual's examples for `each --results` as real services. Each job travels from an outbox through
 # the program's inbox and a second outbox to a last inbox. `.ci/packages real_programs` runs this scenario.
+# It then runs scripts that write into their current directory, two at a time, as services of `work --scratch`.
 
 program_packages=(ffmpeg tesseract-ocr poppler-utils unzip fonts-dejavu-core)
 
@@ -28,6 +29,10 @@ with_programs() { # with_programs DIR
   splits_pages
   unpacks_archives
   echo "packages: ffmpeg, tesseract, pdfseparate and unzip ran as services in $((SECONDS - began))s"
+  began=$SECONDS
+  encodes_in_two_passes
+  recognizes_documents
+  echo "packages: two-pass ffmpeg and an OCR script ran with --scratch --parallel 2 in $((SECONDS - began))s"
 }
 
 # start_chains NAME… starts a node that sends /opt/NAME/jobs to /opt/NAME/in, and /opt/NAME/done to /opt/NAME/next.
@@ -129,4 +134,72 @@ unpacks_archives() {
   submit archives corrupt.zip 'order 17.zip'
   delivers archives corrupt.zip 'order 17'/{order.txt,parts/list.csv,'parts/large items/photo.bin'}
   diff -r $tree '/opt/archives/next/order 17' || fail "the unpacked files differ"
+}
+
+# start_pool NAME LINE… starts a worker with two slots, which turns the files of /opt/NAME/jobs into those of /opt/NAME/next.
+# The lines are its script. There, `meet` waits until both slots have got that far, so that two jobs surely overlap.
+start_pool() {
+  local dir=/opt/$1
+  bucket-relay add --send "$1=$dir/jobs" --collect "$1-done=$dir/next" >/dev/null
+  install -d -o bucket-relay "$dir/slots"
+  printf '%s\n' '#!/bin/sh -e' '[ -z "$(ls -A)" ] && [ "$TMPDIR" -ef . ] || { echo "the directory is not fresh" >&2; exit 1; }' \
+    "meet() { touch $dir/slots/\$RELAY_SLOT; until [ -e $dir/slots/1 ] && [ -e $dir/slots/2 ]; do sleep 0.1; done; }" "${@:2}" |
+    install /dev/stdin "$dir/script"
+  bucket-relay invite "$1-pool" --work "$1" --send "$1-done" >"$dir/invitation"
+  env -C "$dir" bucket-relay work invitation --scratch --parallel 2 --tries 1 --timeout 2m --allow slots --start -- ./script {} {result}
+}
+
+# pool_delivers NAME CORRUPT RESULT… checks that the corrupt input fails, that exactly the results arrive, and that no
+# file of the script is left.
+pool_delivers() {
+  local dir=/opt/$1 got
+  eventually "the results of $1 arrive" has_files "$dir/next" $(($# - 2))
+  rejects "$2" bucket-relay wait "$dir/jobs" --processed --timeout 2m
+  got=$(files_in "$dir/next")
+  [[ $got == "$(printf '%s\n' "${@:3}" | LC_ALL=C sort)" ]] || fail "the results of $1 are: $got; want: ${*:3}"
+  got=$(find "/var/lib/bucket-relay-work/$1" -name 'ffmpeg2pass*' -o -name 'page-*')
+  [[ -z $got ]] || fail "the jobs of $1 have left: $got"
+  bucket-relay work "$dir/invitation" --stop
+}
+
+# The first pass writes its statistics into the current directory, under the same name for all videos.
+encodes_in_two_passes() {
+  local n
+  for n in 1 2 3 4; do
+    ffmpeg -v error -f lavfi -i "testsrc=size=$((n * 32))x48:rate=5:duration=$n" -c:v mjpeg "$inputs/film $n.mov"
+  done
+  start_pool films \
+    'ffmpeg -v error -i "$1" -c:v libx264 -b:v 50k -pass 1 -f null /dev/null' \
+    meet \
+    'ffmpeg -v error -i "$1" -c:v libx264 -b:v 50k -pass 2 "$2.mp4"'
+  submit films corrupt.mov 'film '{1,2,3,4}.mov
+  pool_delivers films corrupt.mov 'film '{1,2,3,4}.mp4
+  for n in 1 2 3 4; do
+    prints "h264,$((n * 32)),48,$((n * 5))" describe_video "/opt/films/next/film $n.mp4"
+    grep -qa rc=2pass "/opt/films/next/film $n.mp4" || fail "film $n was not encoded in two passes"
+  done
+}
+
+# The script fails for the longest document after it has written the pages, which must not enter a later result.
+recognizes_documents() {
+  local name word got
+  local -A pages=([declined]='Secret Hidden Private Closed' [fruit]='Apples Pears Plums' [metals]='Copper Silver' [trees]='Maple Birch' [river]=Danube)
+  for name in "${!pages[@]}"; do
+    for word in ${pages[$name]}; do
+      draw "$word" "word-$word.png"
+      echo "$inputs/word-$word.png"
+    done >"$inputs/$name.list"
+    tesseract "$inputs/$name.list" "$inputs/$name" pdf
+  done
+  start_pool documents \
+    'pdftoppm -r 70 -png "$1" page' \
+    meet \
+    '[ "$RELAY_NAME" != declined.pdf ]' \
+    'for page in page-*.png; do OMP_THREAD_LIMIT=1 tesseract "$page" -; done >"$2.txt"'
+  submit documents {declined,fruit,metals,trees,river}.pdf
+  pool_delivers documents declined.pdf {fruit,metals,trees,river}.txt
+  for name in fruit metals trees river; do
+    got=$(tr -s '[:space:]' ' ' <"/opt/documents/next/$name.txt" | xargs)
+    [[ $got == "${pages[$name]}" ]] || fail "the text of $name.pdf is: $got"
+  done
 }

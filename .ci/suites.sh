@@ -2,7 +2,7 @@
 
 gate=(lint test standard api system quick-start race-core alerts)
 # The gate's suites system, quick-start and race-core are parts of root, full, packages and race.
-all=(lint test standard api alerts measured root full packages programs containers recipes wine shares race arm-vet fuzz)
+all=(lint test standard api alerts measured root full packages programs workers containers recipes wine shares race arm-vet fuzz)
 
 declare -A about=(
   [lint]="the linters and the house rules"
@@ -17,11 +17,12 @@ declare -A about=(
   [root]="all tests that need root, such as mounts, partitions and emulated links"
   [full]="slow tests, long sweeps, further seeds, older releases and real servers"
   [packages]="all package scenarios: upgrades, removal, services and the manual's commands"
-  [programs]="ffmpeg, tesseract, pdfseparate and unzip as services of each --results"
+  [programs]="ffmpeg, tesseract, pdfseparate and unzip as services of each --results; two-pass ffmpeg and OCR under work --scratch"
+  [workers]="work --start and --stop on hosts with systemd, with a reboot and a crash in the middle of a job"
   [containers]="the manual's set-up for Kubernetes, in Docker"
   [recipes]="the manual's recipes for Compose, Python and HTTP, and its Go client"
   [wine]="a Windows site under Wine"
-  [shares]="Samba, NFS, FAT, btrfs and casefold in a virtual machine"
+  [shares]="Samba, NFS, FAT, btrfs, casefold and a worker's memory limit in a virtual machine"
   [race]="the race detector on all packages"
   [arm-vet]="vet for 32-bit ARM"
   [fuzz]="every fuzz target"
@@ -33,6 +34,7 @@ suite_alerts() { .ci/alerts; }
 suite_quick-start() { .ci/packages quick_start; }
 suite_packages() { .ci/packages; }
 suite_programs() { .ci/packages real_programs; }
+suite_workers() { .ci/packages workers; }
 suite_containers() { .ci/containers; }
 suite_recipes() { .ci/recipes/run; }
 suite_race-core() { go run ./.ci/tests race-core; }

@@ -1,5 +1,5 @@
 // Package sharetest tests the program on Samba, the kernel's NFS server, vfat, exFAT, btrfs and ext4 with casefold. It
-// contains only tests, which have the build tag shares.
+// also tests a worker's service with a memory limit. It contains only tests, which have the build tag shares.
 //
 // # Running
 //
@@ -28,7 +28,7 @@
 //
 //   - The tests run as root, and the nodes as alice. testdata/prepare.sh configures the servers.
 //   - All tests use the same servers, so a test that stops a server must not call t.Parallel.
-//   - Only TestManual may use the systemd service and the default configuration.
+//   - Only TestManual may use the node's systemd service and the default configuration.
 //   - The processor is emulated, so each start of a program is costly. A condition should read files or call node.api.
 //   - A slow machine must not fail a test. Assert that something took at least some time, never at most.
 package sharetest
