@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -41,6 +42,9 @@ func (r *Reporter) historyIssues() (all []health.Issue) {
 	}
 	if reason := r.cfg.History.Damage(); reason != "" {
 		all = append(all, r.node.Issue("history: read", spool.Waiting(spool.CodeHistory, "cannot read a part of the file history: "+reason, "repair that file or remove it")))
+	}
+	if slices.ContainsFunc(r.cfg.State.Config().Collectors, func(c config.Collector) bool { return c.IsOfWork }) {
+		return all // the command work keeps its history small, and has no setting for it
 	}
 	if warning := r.cfg.History.Shortfall(); warning != nil {
 		all = append(all, r.node.Issue("history: size", spool.Waiting(spool.CodeSetting, warning, "")))

@@ -8,6 +8,7 @@
 //
 // The worker locks a file in its directory against other workers, and the directory itself against systemd-tmpfiles.
 // Twice a second, it removes the empty directories of jobs and results, and stops with an error if its directory is gone.
+// Its logs are small, so a trace finds only about the last thousand jobs there.
 //
 // # Stopping
 //
