@@ -103,7 +103,10 @@ var problemKinds = []problemKind{
 	{err: spool.ErrName, status: 422, code: "bad-name", detail: true, title: "Invalid file name"},
 	{err: spool.ErrDigest, status: 422, code: "digest-mismatch", title: "The content does not match its digest"},
 	{err: spool.ErrDigestConflict, status: 422, code: "digest-conflict", title: "The idempotency key was already used for a different file"},
-	{err: spool.ErrNewer, status: 422, code: "newer-there", title: "The inbox has a newer file of this name from the same outbox"}, // wraps the next sentinel
+	{err: spool.ErrNewer, status: 422, code: "newer-there", title: "The inbox has a newer file of this name from the same outbox"}, // wraps ErrNameTaken
+	{err: spool.ErrResultName, status: 422, code: "result-name-taken", detail: true, title: "Another file has the name of a result"},
+	{err: spool.ErrRunLost, status: 422, code: "run-lost", detail: true, title: "The other results of the job have not arrived"},
+	{err: spool.ErrRunIncomplete, status: 409, code: "run-incomplete", detail: true, title: "The other results of the job must arrive first"},
 	{err: spool.ErrNameTaken, status: 422, code: "name-taken", title: "The inbox already has a file of this name"},
 	{err: spool.ErrUnwritable, status: 422, code: CodeUnwritable, title: "The inbox cannot write to the path of the file"},
 	{err: ErrTooLarge, status: 413, code: "too-large", detail: true, title: "The content exceeds the size limit"},

@@ -47,6 +47,8 @@ type Arrival struct {
 	Hops string
 	// IDSeed is "" unless the file is the output of a worker, or an operator has moved it. It affects only the file's tag.
 	IDSeed IDSeed
+	// Run is nil unless the file is a result that comes from its worker. It must not be modified.
+	Run *Run
 	// PossibleDuplicate reports that another collector may have published the file too.
 	// It is stored in the file's tag; see [PossibleDuplicate].
 	PossibleDuplicate bool

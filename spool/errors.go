@@ -64,6 +64,13 @@ var (
 	// They are final and wrap ErrNameTaken.
 	ErrFileInTheWay      = fmt.Errorf("%w: the path needs a directory where the inbox has a file or link; move that entry out of the inbox, then retry", ErrNameTaken)
 	ErrDirectoryInTheWay = fmt.Errorf("%w: the inbox has a directory of this name; move that directory out of the inbox, then retry", ErrNameTaken)
+	// ErrResultName is returned for the last result of a [Run] when another file has the name of any of its results. It
+	// is final and wraps ErrNameTaken. The error's text is meant for the sender, like the texts of the next two.
+	ErrResultName = fmt.Errorf("%w by another file", ErrNameTaken)
+	// ErrRunIncomplete is returned for the last result of a [Run] until the other results have arrived. Retry soon.
+	ErrRunIncomplete = errors.New("the run is incomplete")
+	// ErrRunLost is returned instead of ErrRunIncomplete when the other results no longer arrive. It is final.
+	ErrRunLost = errors.New("the run cannot be completed")
 	// ErrUnwritable is returned when a file or directory below the inbox's top keeps an item from being published, while
 	// the inbox accepts other items. It is final. The error is an *UnwritableError.
 	ErrUnwritable = errors.New("the inbox cannot write to the file's path")

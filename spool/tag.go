@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// The tag of a file is the extended attribute that an inbox sets when it publishes the file. It has
-// up to ten lines, of which only the first is always present:
+// The tag of a file is the extended attribute that an inbox sets when it publishes the file. Only the
+// first of its lines is always present:
 //
 //	<hops>
 //	<id> <modification time>   only in an inbox that replaces files
@@ -16,7 +16,10 @@ import (
 //	#<tracking id>             only in an inbox that acknowledges processed files
 //	=<file id>                 the same, or for the output of a worker; each derives an id for other files
 //	><id seed>                 only for the output of a worker
+//	%<run>                     the same, and only in the worker's outbox
+//	~<input> <version>         only for a result in an inbox that replaces files or has the option results
 //	*<cluster>                 only in the inbox of a worker
+//	&<origin>;<name sum>       the same, and only for a file from an outbox
 //	@<name of the sender>
 //	possible-duplicate
 const (
@@ -30,6 +33,12 @@ const (
 	FileIDTag = "\n="
 	// OnwardTag precedes the [IDSeed] in a tag. An outbox sends the seed along with the file.
 	OnwardTag = "\n>"
+	// RunTag precedes the [Run] in a tag. An outbox sends the run along with the file.
+	RunTag = "\n%"
+	// ResultTag precedes [Run.Owner] and the [Version] in a tag.
+	ResultTag = "\n~"
+	// OriginTag precedes the [Origin] in a tag.
+	OriginTag = "\n&"
 	// WorkerTag precedes the cluster in the tag of a worker's file.
 	WorkerTag = "\n*"
 	// SenderTag precedes the name of the sender in a tag.

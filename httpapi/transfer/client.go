@@ -277,6 +277,9 @@ func (c *Client) asSent(o link.Offer, to *peer) link.Offer {
 	if to.ignoresPositions.Load() {
 		o.Position = spool.Position{}
 	}
+	if o.Run != nil && fsm.CheckIdent(o.Run.Pool) != nil { // like malformed hops, it must not block the file
+		o.Run = nil
+	}
 	if o.Hops == "" {
 		o.Hops = c.nodeID
 		return o

@@ -160,6 +160,8 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if c.cfg.OpenBase != nil {
 		w.Header().Set(headerPatches, formatBool(true))
+	}
+	if c.cfg.OpenBase != nil || c.cfg.Worker != nil {
 		w.Header().Set(headerPositions, formatBool(true))
 	}
 	if isInOrder(r) {
@@ -261,11 +263,12 @@ type requestSender struct {
 	credentials spool.Sender
 	statedName  string
 	tally       statedTally
+	request     *http.Request
 }
 
 // senderOf returns the sender of an authorized request.
 func senderOf(r *http.Request, credentials spool.Sender) (requestSender, error) {
-	s := requestSender{credentials: credentials}
+	s := requestSender{credentials: credentials, request: r}
 	p := headerParser{h: r.Header}
 	p.read(headerSender, func(name string) error { s.statedName = name; return fsm.CheckIdent(name) })
 	p.read(headerTally, s.tally.parse)
@@ -279,6 +282,22 @@ func (c *Collector) attribute(a *spool.Arrival, s requestSender) {
 	if c.cfg.NameSender != nil {
 		a.From = c.cfg.NameSender(s.credentials, s.statedName, lastHop(a.Hops))
 	}
+	if a.Run != nil && !c.maySpeakFor(s, a.Run.Pool) {
+		a.Run = nil
+	}
+}
+
+// maySpeakFor reports whether a sender may state the runs of a pool. Any other sender could make the inbox remove or drop
+// that pool's results.
+func (c *Collector) maySpeakFor(s requestSender, pool string) bool {
+	if c.cfg.Authorize.Check(s.request, httpapi.RightCollect, pool) == nil {
+		return true
+	}
+	if c.shouldWarn(headerRun) {
+		c.cfg.Logger.Warn("a sender states results of a pool for which it may not collect; they arrive as ordinary files",
+			"peer", s.request.RemoteAddr, "pool", pool, "remedy", "give the worker one token with the scopes to collect and to send")
+	}
+	return false
 }
 
 // describe writes a one-line description for a person who opens the port.

@@ -184,11 +184,12 @@ func appendDelta(b []byte, previous, s string) []byte {
 }
 
 // fitsCompact reports whether every field of the offers is within the limits of the compact format. The format has no
-// flags for Wins and IDSeed, because an older collector would reject the whole batch.
+// flags for Wins, IDSeed and Run, because an older collector would reject the whole batch.
 func fitsCompact(offers []link.Offer) bool {
 	const markBytes = 35 // the longest text of a watermark, with its separator
 	for _, o := range offers {
-		if o.Wins || o.IDSeed != "" || max(len(o.Name), len(o.Hops), len(o.Settled)*markBytes) > maxFieldBytes {
+		needsHeaders := o.Wins || o.IDSeed != "" || o.Run != nil
+		if needsHeaders || max(len(o.Name), len(o.Hops), len(o.Settled)*markBytes) > maxFieldBytes {
 			return false
 		}
 	}

@@ -34,6 +34,10 @@
 // "Relay-File-Seed: <seed>" states a file's [spool.IDSeed]. Versions up to 0.9.0 ignore it. A compact
 // batch cannot state it.
 //
+// "Relay-Run: <run>" states the [spool.Run] of a result. Versions up to 0.11.0 ignore it, and so does a collector unless
+// the sender may collect for the run's pool. A compact batch cannot state it. An inbox with the option `results` responds
+// to the run's last result with 409 "run-incomplete" until it has the others.
+//
 // # Batches
 //
 // A POST to / delivers many small files. Every collector that accepts batches accepts
@@ -149,7 +153,7 @@
 //
 // # Versions
 //
-// "Relay-Position: <run>.<seq>" states a file's [spool.Position]. A collector that replaces files has
+// "Relay-Position: <run>.<seq>" states a file's [spool.Position]. A collector that replaces files or is a worker has
 // "Relay-Positions: ?1" in its responses, and a sender omits positions once a collector has responded without it.
 // The type of a compact batch with positions ends in "; positions=1". If the inbox keeps a newer version, the receipt
 // has "superseded":true, and either "harmless":true or the name of that version's sender in "winner".
@@ -165,7 +169,8 @@
 //
 // The sender of a copied directory adds "Relay-Tally: <outbox id>=<rollbacks>.<files>" to its deliveries and to
 // [Client.InboxState]. That is the highest [spool.Tally] that the collector has stated. A collector that replaces files
-// responds with "Relay-Tally: <rollbacks>.<files>". Other collectors ignore the header.
+// responds with "Relay-Tally: <rollbacks>.<files>". A worker concludes that the path identifies the job's input. Other
+// collectors ignore the header.
 //
 // A takeover or verification with that header adds its identical files to the tally. Versions up to 0.8.0 count only
 // deliveries.

@@ -27,6 +27,7 @@ const (
 	headerCluster           = "Relay-Cluster"
 	headerDigestFollows     = "Relay-Digest-Follows"
 	headerIDSeed            = "Relay-File-Seed"
+	headerRun               = "Relay-Run"
 	headerHops              = "Relay-Hops"
 	headerSender            = "Relay-Sender" // applies to the whole request: the name that the sender states
 	headerSettled           = "Relay-Settled"
@@ -98,6 +99,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if o.PossibleDuplicate {
 		add(headerPossibleDuplicate, formatBool(true))
 	}
+	if o.Run != nil {
+		add(headerRun, o.Run.String())
+	}
 	if len(o.Settled) > 0 {
 		add(headerSettled, formatWatermarks(o.Settled))
 	}
@@ -127,6 +131,7 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerDigestFollows, func(s string) (err error) { o.digestFollows, err = parseBool(s); return })
 	p.read(headerExecutable, func(s string) (err error) { o.Executable, err = parseBool(s); return })
 	p.read(headerIDSeed, func(s string) (err error) { o.IDSeed, err = parseIDSeed(s); return })
+	p.read(headerRun, func(s string) (err error) { o.Run, err = parseRun(s); return })
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
 	p.read(headerPossibleDuplicate, func(s string) (err error) { o.PossibleDuplicate, err = parseBool(s); return })
 	p.read(headerSettled, func(s string) (err error) { o.Settled, err = parseWatermarks(s); return })
@@ -161,6 +166,7 @@ var headerFormats = map[string]string{
 	headerTally:             "<outbox id>=<rollbacks>.<files>",
 	headerKey:               `1 to 128 printable characters in quotes, such as "order-4711"`,
 	headerIDSeed:            "32 lower-case hexadecimal digits, or an id from an outbox",
+	headerRun:               "the text that a worker states",
 	headerAfter:             "an idempotency key in quotes",
 	headerDigest:            "sha-256=:…:, with the base64 of the 32 bytes between the colons",
 	headerBase:              "the format of " + headerDigest,
@@ -304,6 +310,14 @@ func parseIDSeed(s string) (spool.IDSeed, error) {
 		return id, nil
 	}
 	return "", errMalformed
+}
+
+func parseRun(s string) (*spool.Run, error) {
+	run, err := spool.ParseRun(s)
+	if err != nil || fsm.CheckIdent(run.Pool) != nil {
+		return nil, errMalformed
+	}
+	return run, nil
 }
 
 // parseHops reads the ids of the nodes that a file has passed, first to last, and

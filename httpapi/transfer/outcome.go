@@ -32,6 +32,8 @@ var outcomeOfCode = map[string]link.Outcome{
 	link.CodeBehind: link.Refused,
 	// The file was not published, and the collector may have kept its content.
 	link.CodeInUse: link.Transient,
+	// The file was not published. No other collector may get it, because this one has the other results.
+	link.CodeRunIncomplete: link.Transient,
 	// The disk failed before the file was recorded, and the file was dropped.
 	"io": link.Transient,
 }

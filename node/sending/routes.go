@@ -106,6 +106,7 @@ func (rt *Router) SetDown() {
 func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 	routes := delivery.Routes{
 		Rules:     outboxRules{c.Nexthop, c.Name},
+		MaySplit:  !c.Nexthop.RoutesAlike(),
 		Selection: selectionOf(c),
 		Table:     table.WithoutPartial(),
 		Pools:     rt.pools.list(),

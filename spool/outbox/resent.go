@@ -87,6 +87,12 @@ func (s *resentRecords) originalOf(name string, st disk.Stat) (path string, rese
 	return string(at), err == nil
 }
 
+// IsResent reports whether the file is a copy that a resend has queued.
+func (f *File) IsResent() bool {
+	_, isResent := f.item.queue.o.resent.originalOf(f.item.Name, f.item.stat)
+	return isResent
+}
+
 // addCopy gives the copy of a file a record, if the file has one. The file's record keeps resent/ in place meanwhile.
 func (s *resentRecords) addCopy(name string, file, copied disk.Stat) {
 	path, resent := s.originalOf(name, file)

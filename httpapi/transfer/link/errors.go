@@ -86,6 +86,7 @@ const (
 const (
 	CodeUnderWay       = "under-way"       // an earlier request is still publishing the same id
 	CodeInUse          = "in-use"          // another program has the file open that the offer would replace
+	CodeRunIncomplete  = "run-incomplete"  // the file is the last result of a run, and other results are missing
 	CodeDigestMismatch = "digest-mismatch" // the received bytes do not match the offer's digest
 	CodeDigestConflict = "digest-conflict" // the id was published before with other content
 	CodeUnwritable     = "unwritable"      // an entry below the inbox's top keeps the file from being published
@@ -229,7 +230,7 @@ func (e *Error) Local() bool {
 // accept others.
 func (e *Error) FileSpecific() bool {
 	switch e.Code {
-	case CodeUnderWay, CodeInUse, CodeDigestMismatch:
+	case CodeUnderWay, CodeInUse, CodeRunIncomplete, CodeDigestMismatch:
 		return true
 	}
 	return e.NameUnsupported() || e.Outcome == Permanent || e.Outcome == Settled

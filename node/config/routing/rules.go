@@ -117,6 +117,19 @@ func (r Rules) String() string {
 // None reports whether there are no rules at all.
 func (r Rules) None() bool { return r.list == nil && r.expr == nil }
 
+// RoutesAlike reports whether the rules are known to send every file to the same clusters.
+func (r Rules) RoutesAlike() bool {
+	for _, one := range r.list {
+		if !slices.Equal(one.clusters, r.list[0].clusters) {
+			return false
+		}
+		if matchesAll := slices.Contains([]string{"", ".", ".*", "^.*$"}, one.match.String()); matchesAll {
+			return true
+		}
+	}
+	return false
+}
+
 // List returns the list of rules, or nil for an expression.
 func (r Rules) List() []Rule {
 	var list []Rule

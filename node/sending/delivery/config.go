@@ -54,6 +54,8 @@ type Rules interface {
 // Routes holds everything that determines where a file goes. It is replaced as a whole.
 type Routes struct {
 	Rules Rules
+	// MaySplit is set unless the rules send all files to the same clusters.
+	MaySplit bool
 	// Selection belongs to the outbox itself, and has the newest filter.
 	Selection intake.Selection
 	Table     fsm.Table

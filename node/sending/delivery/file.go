@@ -105,7 +105,8 @@ func (f *file) isUnwritable() bool { return f.code == link.CodeUnwritable }
 // countsFailure reports whether a failure belongs in the totals. The obstacle of a trial was counted with its dead letter.
 func (f *file) countsFailure(code string) bool {
 	isRepeated := f.trial != nil && code == link.CodeUnwritable
-	return code != link.CodeBehind && code != link.CodeAtLimit && !isRepeated
+	onlyWaits := code == link.CodeBehind || code == link.CodeAtLimit || code == link.CodeRunIncomplete
+	return !onlyWaits && !isRepeated
 }
 
 // mobility says how a file can reach another collector of its cluster.

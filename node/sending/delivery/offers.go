@@ -86,6 +86,7 @@ func (r *request) completeOffer(f *file, o link.Offer, watermarks []spool.Waterm
 	o.Position = r.positionOf(o)
 	o.Wins = f.wins
 	o.IDSeed = r.seedOf(f, o.IDSeed)
+	o.Run = r.runOf(o)
 	o.Executable = r.env.cfg.SendsExecutableBit && f.item.IsExecutable()
 	o.Resume = f.resume && r.isResumable(o.Size)
 	return o
@@ -110,6 +111,17 @@ func (r *request) positionOf(o link.Offer) spool.Position {
 		position.Run = 0 // an earlier hop may have reordered the versions
 	}
 	return position
+}
+
+// runOf returns the run that the collector gets, given the reader's offer.
+func (r *request) runOf(o link.Offer) *spool.Run {
+	switch {
+	case o.Run == nil || r.env.cfg.IsCopied: // all versions of a file that is edited in place have the same tag
+		return nil
+	case !r.to.uploader.routes().MaySplit:
+		return o.Run
+	}
+	return new(o.Run.Alone(o.Name)) // no inbox may get all results of the run
 }
 
 // open opens a file as [reader.open] does.

@@ -68,6 +68,9 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 		PossibleDuplicate: f.duplicate || mayHaveRun || spool.PossibleDuplicate(tag),
 		IDSeed:            spool.OnwardSeed(tag),
 	}
+	if run := spool.RunOf(tag); run != nil && !src.IsResent() { // the inbox would drop a resent result as a repeat
+		o.Run = run
+	}
 	if !schedule.IsLarge(src.Size()) {
 		release, err = r.readSmall(&o, src)
 		return o, release, err

@@ -125,7 +125,8 @@ func (t *transmission) sendPatch(f *file, patched, whole link.Offer) spool.Resul
 // mayBlamePatch reports whether the whole file might have succeeded where a patch has failed.
 func mayBlamePatch(e *link.Error) bool {
 	switch e.Code {
-	case link.CodeUnreachable, link.CodeCanceled, link.CodeUnderWay, link.CodeInUse, link.CodeNoToken, link.CodeForbidden:
+	case link.CodeUnreachable, link.CodeCanceled, link.CodeUnderWay, link.CodeInUse, link.CodeRunIncomplete,
+		link.CodeNoToken, link.CodeForbidden:
 		return false
 	}
 	return e.Outcome != link.Refused || e.Interrupted() || e.Code == link.CodeNoAnswer || e.FromProxy()

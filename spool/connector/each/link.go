@@ -45,12 +45,13 @@ func (o *output) prepareLinks(in *input) (err error) {
 	return err
 }
 
-// setTag tags a file of the output. It replaces a tag that the command has copied or moved from its input.
+// setTag tags the file of the output that is meant for the path target. It replaces a tag that the command has copied
+// or moved from its input.
 //
 // The tag of a followed output has the tracking id. Recovery reads the id from there, and an outbox that archives such
 // a file copies it, so that the link count still drops.
-func (o *output) setTag(f disk.File, in *input, seed spool.IDSeed) error {
-	tag := outputTag(in.tag, seed, o.followedID)
+func (o *output) setTag(f disk.File, in *input, seed spool.IDSeed, target string) error {
+	tag := outputTag(in.tag, seed.TagLines()+o.statement.tagLine(target), o.followedID)
 	if tag == f.Tag() {
 		return nil
 	}
@@ -67,10 +68,10 @@ func (o *output) setTag(f disk.File, in *input, seed spool.IDSeed) error {
 }
 
 // outputTag returns the tag of an output. Every output inherits the flag of a possible duplicate. A worker's output also
-// inherits the hops, and gets the id of the seed. followedID is "" unless the output is followed.
-func outputTag(inputTag string, seed spool.IDSeed, followedID spool.TrackingID) (tag string) {
+// inherits the hops, and gets the given lines. followedID is "" unless the output is followed.
+func outputTag(inputTag, workerLines string, followedID spool.TrackingID) (tag string) {
 	if spool.IsWorkerFile(inputTag) {
-		tag = spool.HopsOf(inputTag) + seed.TagLines()
+		tag = spool.HopsOf(inputTag) + workerLines
 	}
 	if followedID != "" {
 		tag += spool.TrackingTag + string(followedID)

@@ -42,6 +42,7 @@ type output struct {
 	published publication // grows with each call of publish
 
 	// These fields concern an incomplete output. Recovery starts from a complete one, and does not set them.
+	statement  statement
 	isComplete bool
 	selection  *intake.Selection // see Config.OutSelection
 	tagErr     error             // why the output of an untracked input lacks its tag
@@ -93,6 +94,7 @@ func (r *runner) createOutput(in *input) (*output, error) {
 		whileInUse: r.whileInUse,
 		witnessMu:  &r.store.witnessMu,
 	}
+	out.statement = newStatement(in.tag, out.targetPath())
 	out.retryUntilDone = func(do func() error) bool { return retryOnOutbox(r, out, do) }
 	if r.cfg.HasResults {
 		out.content = &results{

@@ -6,14 +6,13 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // MaxResults is the number of results that one attempt may leave.
-const MaxResults = 1_000_000
+const MaxResults = spool.MaxRunResults
 
 const (
 	// sortedResults is the number of names in a directory that are sorted at a time.
@@ -45,10 +44,7 @@ func (r *results) stage() disk.Dir { return r.output.outbox.Stage }
 func (r *results) dirPath() string { return filepath.Join(r.stage().Path(), r.output.names.job) }
 
 // baseName returns the input's name without its directories and its last extension.
-func (r *results) baseName() string {
-	name := path.Base(r.output.targetPath())
-	return strings.TrimSuffix(name, path.Ext(name))
-}
+func (r *results) baseName() string { return r.output.statement.senderStem }
 
 // targetOf returns the path in the outbox for a path in the directory of results.
 func (r *results) targetOf(result string) string {

@@ -103,6 +103,7 @@ func (c collector) collectFile(from disk.Dir, name string, to disk.Dir, result s
 	r := c.results
 	target := r.targetOf(result)
 	r.collected.add(target, target)
+	r.output.statement.add(target)
 	if r.collected.files > r.limit {
 		return fmt.Errorf("the results %w, because there are more than %d; make the command pack them into an archive, or split the input", errInvalidResult, r.limit)
 	}

@@ -68,11 +68,11 @@ func (r *results) seal(in *input) error {
 // mark gives a result its tag and, for an ordered outbox, its change time.
 func (r *results) mark(f disk.File, in *input, result string) error {
 	// The inbox may have added ~2 to the input's name at only one of two workers. Their results get the same ids.
-	identity := result
-	if rest, isNamedAfterInput := strings.CutPrefix(result, r.baseName()); isNamedAfterInput {
+	identity := r.output.statement.intended(result)
+	if rest, isNamedAfterInput := strings.CutPrefix(identity, r.baseName()); isNamedAfterInput {
 		identity = "\x00" + rest
 	}
-	if err := r.output.setTag(f, in, spool.OnwardSeed(in.tag).OfResult(identity)); err != nil {
+	if err := r.output.setTag(f, in, spool.OnwardSeed(in.tag).OfResult(identity), r.targetOf(result)); err != nil {
 		return err
 	}
 	return r.output.awaitTurn(f, f.Opened().MTime)

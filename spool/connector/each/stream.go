@@ -44,7 +44,9 @@ func (s *stream) inspect() (isEmpty bool, err error) {
 }
 
 func (s *stream) seal(in *input) error {
-	if err := s.output.setTag(s.part, in, spool.OnwardSeed(in.tag)); err != nil {
+	target := s.output.targetPath()
+	s.output.statement.add(target)
+	if err := s.output.setTag(s.part, in, spool.OnwardSeed(in.tag), target); err != nil {
 		return err
 	}
 	if err := s.output.awaitTurn(s.part, time.Now()); err != nil {

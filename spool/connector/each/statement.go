@@ -1,0 +1,63 @@
+package each
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// statement composes the [spool.Run] in the tags of one attempt's output. It states nothing unless the input is the job
+// of a worker.
+type statement struct {
+	run   spool.Run
+	isJob bool
+	// The stems are the input's name without its extension, in the inbox and at its sender. They differ if the inbox had an
+	// earlier version of a copied file under that name.
+	inboxStem, senderStem string
+	last                  string // the path that is published last
+}
+
+// newStatement begins the statement for an input. inputPath lacks the number of an ordered inbox.
+func newStatement(inputTag, inputPath string) statement {
+	run, original, isJob := spool.NewRun(inputTag, inputPath)
+	return statement{run: run, isJob: isJob, inboxStem: stemOfPath(inputPath), senderStem: stemOfPath(original)}
+}
+
+func stemOfPath(inputPath string) string {
+	name := path.Base(inputPath)
+	return strings.TrimSuffix(name, path.Ext(name))
+}
+
+// add counts a file of the output by its path in the outbox. An inbox must not wait for a file that no outbox sends.
+func (s *statement) add(target string) {
+	if !s.covers(target) {
+		return
+	}
+	s.run.Results++
+	if slices.CompareFunc(strings.Split(target, "/"), strings.Split(s.last, "/"), spool.CompareNames) > 0 {
+		s.last = target
+	}
+}
+
+func (s *statement) covers(target string) bool { return s.isJob && leftOutEntry(target) == "" }
+
+// intended returns the path that a result would have if the inbox had not renamed the input.
+func (s *statement) intended(result string) string {
+	if s.inboxStem == s.senderStem {
+		return result
+	}
+	return strings.ReplaceAll(result, s.inboxStem, s.senderStem)
+}
+
+// tagLine returns the line of a file's tag, or "". All files of the output must have been added.
+func (s *statement) tagLine(target string) string {
+	if !s.covers(target) {
+		return ""
+	}
+	run := s.run
+	run.IsLast = target == s.last
+	run.Name = spool.SumOfName(s.intended(target))
+	return spool.RunTag + run.String()
+}
