@@ -35,6 +35,7 @@ const (
 	CodeWorkerStopped Code = "worker-stopped" // a worker is not running, so its files wait or move to other workers
 	CodeWorkerBehind  Code = "worker-behind"  // files have waited long for a worker that makes progress
 	CodeNotWorker     Code = "not-worker"     // an inbox lacks the option worker, unlike other inboxes of its cluster
+	CodeIncompleteRun Code = "incomplete-run" // an inbox holds results back, because other results of their run are missing
 )
 
 // The codes of problems of nodes and sites.
@@ -92,11 +93,13 @@ var policies = map[Code]Policy{
 	CodeSendWindow: {SeverityNotice, "An operator has chosen it."},
 	CodeRetrying: {SeverityNotice, "The receiver may be a site that is switched off, so only the age of a file shows a failure. " +
 		"The operator sets its limit with --warn-after and in the alert RelayFilesLate."},
-	CodeStillOpen:    {SeverityNotice, "The files are delivered, and are removed or replaced when the process closes them."},
-	CodeDraining:     {SeverityNotice, "An operator has chosen it, and the files are still delivered."},
-	CodeNotReady:     {SeverityNotice, "Every start and stop passes through it. The readiness probes report it."},
-	CodeUnread:       {SeverityNotice, "The consumer may be a scheduled job."},
-	CodeNotWorker:    {SeverityNotice, "The inbox may have a working consumer, and a cluster passes through this state when it becomes a pool."},
+	CodeStillOpen: {SeverityNotice, "The files are delivered, and are removed or replaced when the process closes them."},
+	CodeDraining:  {SeverityNotice, "An operator has chosen it, and the files are still delivered."},
+	CodeNotReady:  {SeverityNotice, "Every start and stop passes through it. The readiness probes report it."},
+	CodeUnread:    {SeverityNotice, "The consumer may be a scheduled job."},
+	CodeNotWorker: {SeverityNotice, "The inbox may have a working consumer, and a cluster passes through this state when it becomes a pool."},
+	CodeIncompleteRun: {SeverityNotice, "Every worker that is switched off while it sends results leaves such a run. " +
+		"The job's sender raises the alarm if the job does not end."},
 	CodeUnconfigured: {SeverityNotice, "Every removal of an inbox passes through this state, and its senders report their late files."},
 	CodeSilent: {SeverityNotice, "A shop that is switched off at night is normal, and looks like a shop that has failed. " +
 		"The codes cut-off and expect raise the alarm when there is evidence of a failure. " +

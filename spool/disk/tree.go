@@ -245,6 +245,11 @@ func (t *Tree) RenameNew(path string, to Dir, newName string) error {
 	})
 }
 
+// RemoveDir is like Dir.RemoveSub but accepts a path.
+func (t *Tree) RemoveDir(path string) error {
+	return t.withParent(path, false, func(d Dir, name string) error { return d.RemoveSub(name) })
+}
+
 // Remove is like Dir.Remove but accepts a path.
 func (t *Tree) Remove(path string) error {
 	return t.withParent(path, false, func(d Dir, name string) error { return d.Remove(name) })

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"strings"
 
 	bolterrors "go.etcd.io/bbolt/errors"
 
@@ -95,6 +94,7 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		return nil, err
 	}
 	defer in.index.leave()
+	a.Name = in.layout.nameOf(a)
 	if err := in.layout.checkName(a); err != nil {
 		return nil, err
 	}
@@ -113,7 +113,8 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if err := in.index.acquire(k); err != nil {
 		return nil, err
 	}
-	if err := in.checkAdmissible(k, a); err != nil {
+	isOfRun := in.runs.handles(k, a)
+	if err := in.checkAdmissible(k, a, isOfRun); err != nil {
 		in.index.release(k)
 		return nil, err
 	}
@@ -122,12 +123,19 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		in.index.release(k)
 		return nil, err
 	}
+	if isOfRun { // an upload that finds no space also shows that its outbox has further results
+		in.runs.senders.addUploads(k.id().Spool, 1)
+	}
 	s, err := stage(k, a)
 	if err != nil {
+		if isOfRun {
+			in.runs.senders.addUploads(k.id().Spool, -1)
+		}
 		in.counts.receiving.Add(-1)
 		in.index.release(k)
 		return nil, err
 	}
+	s.isOfRun = isOfRun
 	return s, nil
 }
 
@@ -146,7 +154,7 @@ func (in *Inbox) beginUpload(a spool.Arrival) error {
 func (in *Inbox) Receiving() int { return int(in.counts.receiving.Load()) }
 
 // checkAdmissible returns an error if the item was already published or cannot have its name or size.
-func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
+func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival, isOfRun bool) error {
 	r, state, err := in.findScoped(k, a.Key)
 	if r.key != k && state != rowSettled && !r.matches(a) {
 		state = rowNone // a row without a scope, from another sender's file; see findScoped
@@ -168,6 +176,9 @@ func (in *Inbox) checkAdmissible(k itemKey, a spool.Arrival) error {
 	name := in.layout.pathOf(a)
 	if err := in.obstacles.check(name); err != nil {
 		return err
+	}
+	if isOfRun {
+		return in.runs.admit(k, a)
 	}
 	return in.obstacles.explain(name, in.checkTarget(name))
 }
@@ -357,11 +368,8 @@ func (in *Inbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {
 // If bind is set, the sender becomes the owner of an id that has none. The binding is committed with the next
 // transaction, so OutboxID does not wait for the disk. It returns ErrUnavailable if the inbox was never open.
 func (in *Inbox) OutboxID(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error) {
-	sender := owner{name: cmp.Or(strings.ToLower(from.Name), tokenOwner), node: from.Node}
-	switch {
-	case from.Proof == spool.ProofMember:
-		sender.name = memberOwner
-	case from.Proof != spool.ProofToken:
+	sender := owner{name: ownerNameOf(from), node: from.Node}
+	if sender.name == "" {
 		return id, nil
 	}
 	if in.ledger.Load() == nil {

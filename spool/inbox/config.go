@@ -39,6 +39,9 @@ type Config struct {
 	// Tree accepts hidden names, directories and executable files; see spool.CheckTreePath. It implies Subdirectories
 	// and ConflictReplace.
 	Tree bool
+	// Results keeps one complete run of each job; see [spool.Run]. It implies Subdirectories, and excludes Tree, BySender,
+	// Numbered and AcknowledgeProcessed. ConflictReplace lets a result replace a file that is no result.
+	Results bool
 	// BySender publishes each file in the directory that spool.Arrival.From names.
 	BySender bool
 	// Numbered publishes each file under a rising number; see spool.NumberedName. It excludes
@@ -118,6 +121,9 @@ func (c Config) withDefaults() Config {
 		c.Subdirectories = true
 		c.OnConflict = ConflictReplace
 	}
+	if c.Results {
+		c.Subdirectories = true
+	}
 	if c.OnConflict == "" {
 		c.OnConflict = ConflictSuffix
 	}
@@ -179,6 +185,9 @@ func (c Config) validate() error {
 	}
 	if c.AcknowledgeProcessed && c.OnConflict == ConflictReplace {
 		return fmt.Errorf("inbox %s: an inbox that replaces unread files cannot acknowledge processed files", c.Dir)
+	}
+	if contradictsResults := c.Tree || c.BySender || c.AcknowledgeProcessed; c.Results && contradictsResults {
+		return fmt.Errorf("inbox %s: an inbox for results is no tree, has no directories for senders, and does not acknowledge processed files", c.Dir)
 	}
 	switch c.OnConflict {
 	case ConflictSuffix, ConflictReject, ConflictReplace:

@@ -196,6 +196,9 @@ func (in *Inbox) dropParts() error {
 		return err
 	}
 	return disk.Each(in.dirs.stage, func(e disk.Entry) error {
+		if strings.HasPrefix(e.Name, heldPrefix) { // the last result of its run fails at the new directory
+			return disk.RemoveIfExists(in.dirs.stage, e.Name)
+		}
 		k, ours := parseStageName(e.Name)
 		if !ours {
 			return nil

@@ -41,6 +41,7 @@ type Inbox struct {
 	publisher *publisher
 
 	withdrawals withdrawals
+	runs        runStore
 
 	counts  *counts
 	health  health
@@ -123,6 +124,8 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
 	in.publisher = newPublisher(in)
+	in.runs.in = in
+	in.runs.senders.byOutbox = map[spool.SpoolID]runSender{}
 	in.syncer = syncer{
 		dirs:     d,
 		minFiles: cfg.seams.syncfsMinFiles,
@@ -169,7 +172,8 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	withRows := !in.cfg.AcknowledgeProcessed
 	switch {
 	case former != nil && former.phase == stopped:
-		if err := in.ledger.Load().importFrom(former.ledger.Load(), former.publisher.published, withRows); err != nil {
+		l, old := in.ledger.Load(), former.ledger.Load()
+		if err := errors.Join(l.importFrom(old, former.publisher.published, withRows), l.importResults(old)); err != nil {
 			return fmt.Errorf("cannot import the record of delivered files from the former inbox directory; restart the node to continue without that record: %w", err)
 		}
 	case made && hadStage: // stage/ is created after the ledger, so a ledger was lost

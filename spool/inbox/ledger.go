@@ -59,10 +59,12 @@ type ledgerWrite struct {
 	owners  map[spool.SpoolID]owner       // new or changed bindings of outbox ids
 	tags    tagWrite                      // of the rows in prepare
 	tallies map[spool.SpoolID]spool.Tally // including the rows in prepare
+	records []recordChange                // of the option results
 }
 
 func (w *ledgerWrite) empty() bool {
-	return len(w.prepare)+len(w.undo)+len(w.forget)+len(w.delivered)+len(w.watermarks)+len(w.sweep)+len(w.tallies) == 0
+	rows := len(w.prepare) + len(w.undo) + len(w.forget) + len(w.delivered)
+	return rows+len(w.watermarks)+len(w.sweep)+len(w.tallies)+len(w.records) == 0
 }
 
 // write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop.
@@ -117,6 +119,11 @@ func applyWrite(tx *bbolt.Tx, w ledgerWrite) ([]epochKey, error) {
 	}
 	for _, r := range w.delivered {
 		if err := deliver(tx, r); err != nil {
+			return nil, err
+		}
+	}
+	for _, change := range w.records {
+		if err := change(tx); err != nil {
 			return nil, err
 		}
 	}

@@ -36,6 +36,17 @@ const (
 	tokenOwner  = "_token"  // nothing links a token without a name to its successor
 )
 
+// ownerNameOf returns the name that a sender has as an owner, or "" if it has no credentials.
+func ownerNameOf(from spool.Sender) string {
+	switch from.Proof {
+	case spool.ProofMember:
+		return memberOwner
+	case spool.ProofToken:
+		return cmp.Or(strings.ToLower(from.Name), tokenOwner)
+	}
+	return ""
+}
+
 // aliasPrefix begins every alias. No sender can own such an id, so no sender can reach another's alias.
 const aliasPrefix = "\xa1\x1a\x50\x00"
 

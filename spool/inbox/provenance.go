@@ -25,6 +25,8 @@ type Provenance struct {
 	PossibleDuplicate bool
 	// MTime is the modification time that the sender has stated, or zero. The ledger does not keep it.
 	MTime time.Time
+	// Run is nil unless the file is a result. The ledger does not keep it in the row.
+	Run *spool.Run
 }
 
 // provenanceByte precedes the provenance in a row. It differs from scopeAware and inOrderByte, which earlier

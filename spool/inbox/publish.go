@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -170,12 +172,27 @@ func (p *publisher) work() bool {
 	}
 	group := p.dequeue()
 	flush := p.flush.Swap(false)
-	if len(group) == 0 && len(p.sweeps) == 0 && !flush {
+	maintainsRuns := p.in.runs.isDue.Swap(false)
+	if hasWork := len(group) > 0 || len(p.sweeps) > 0 || flush || maintainsRuns; !hasWork {
 		return false
 	}
-	p.publishGroup(group)
+	if hasChain(group) && hasResult(group) { // results take other steps than the files between them
+		for i := range group {
+			p.publishGroup(reportRejected(group[i : i+1]))
+		}
+	} else {
+		p.publishGroup(group)
+	}
+	if maintainsRuns && p.in.index.unavailableErr() == nil {
+		if err := p.in.runs.maintain(false); err != nil {
+			p.fail(err)
+		}
+	}
 	return true
 }
+
+// signal wakes the goroutine.
+func (p *publisher) signal() { await.Signal(p.wake) }
 
 // pendingWrite returns the changes that the next transaction must include: S9 for earlier groups,
 // and the pending watermarks.
@@ -191,7 +208,10 @@ func (p *publisher) publishGroup(group []*staging) {
 	in := p.in
 	if err := in.dirs.checkInPlace(); err != nil {
 		p.fail(err)
-		failAll(group, in.index.unavailableErr())
+	}
+	group = p.publishResults(group)
+	if err := in.index.unavailableErr(); err != nil {
+		failAll(group, err)
 		return
 	}
 	if err := p.syncNames(group); err != nil {
@@ -221,6 +241,37 @@ func (p *publisher) publishGroup(group []*staging) {
 	p.hadConflict = names.sawConflict
 }
 
+// publishResults takes the steps of runs for the results in a group, and returns the other items.
+func (p *publisher) publishResults(group []*staging) (others []*staging) {
+	if !hasResult(group) || p.in.index.unavailableErr() != nil {
+		return group
+	}
+	var results []*staging
+	for _, s := range group {
+		if s.isOfRun {
+			results = append(results, s)
+		} else {
+			others = append(others, s)
+		}
+	}
+	if err := p.in.runs.publish(results); err != nil {
+		p.fail(err)
+		failAll(slices.DeleteFunc(results, (*staging).hasOutcome), err)
+	}
+	return others
+}
+
+// commitRecords writes changes to the records of runs, together with the changes that are due. published has the results
+// that they record as published.
+func (p *publisher) commitRecords(changes []recordChange, published []row) error {
+	w := p.pendingWrite()
+	w.records = append(changes, func(tx *bbolt.Tx) error { return storeLast(tx, published) })
+	if len(published) > 0 {
+		p.in.counts.last.Store(p.in.cfg.seams.now().Unix())
+	}
+	return p.writePending(w)
+}
+
 // commit writes the PREPARED rows of a group, together with the changes that are due.
 func (p *publisher) commit(group []*staging) error {
 	tags, err := p.in.tags.changesFor(group)
@@ -236,6 +287,11 @@ func (p *publisher) commit(group []*staging) error {
 	for _, s := range group {
 		w.prepare = append(w.prepare, s.row)
 	}
+	return p.writePending(w)
+}
+
+// writePending is write for a transaction that includes pendingWrite.
+func (p *publisher) writePending(w ledgerWrite) error {
 	if err := p.write(w); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -28,6 +29,7 @@ import (
 //  4. Sync the inbox, then mark the rows of steps 2 and 3 as DELIVERED.
 //  5. Keep the stage files that have no row as parts, remove them, or move them to dead/. A worker's stage
 //     file with a DELIVERED row is a withdrawn file.
+//  6. Finish the runs whose publication has begun.
 //
 // A failed rename, for example on a full disk, does not prevent the start. The row is deleted, and
 // the sender, which has received no response, sends the item again.
@@ -118,6 +120,9 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		}
 	}
 	in.parts.enforceLimit()
+	if err := in.runs.maintain(noStage); err != nil {
+		return nil, err
+	}
 	return published, in.pruneWithdrawals()
 }
 
@@ -131,6 +136,9 @@ func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w 
 		}
 		if e.Name == probeName {
 			return disk.RemoveIfExists(in.dirs.stage, e.Name)
+		}
+		if strings.HasPrefix(e.Name, heldPrefix) {
+			return in.runs.removeUnlessHeld(e.Name)
 		}
 		k, ours := parseStageName(e.Name)
 		st, err := in.dirs.stage.Stat(e.Name)

@@ -46,7 +46,8 @@ const (
 type staging struct {
 	in      *Inbox
 	arrival spool.Arrival
-	row     row // only the item key is set until the content is complete
+	row     row  // only the item key is set until the content is complete
+	isOfRun bool // the item takes the steps R1 to R5 instead of S4 to S9
 
 	f       disk.File // the stage file; nil after closing
 	hash    hash.Hash
@@ -82,7 +83,7 @@ type stagingStep uint8
 const (
 	stepWriting stagingStep = iota // the content may be incomplete or not durable
 	stepSynced                     // S3 is done: all bytes are durable, and the file is closed
-	stepRenamed                    // S6 is done: the file is in the inbox
+	stepRenamed                    // S6 is done: the file is in the inbox, or it is a result with a receipt
 )
 
 // backgroundSync tracks the syncs that run while a large file is being written. At most one runs at
@@ -302,6 +303,7 @@ func (s *staging) rowOf(size int64, digest spool.Digest) row {
 		Hops:              s.arrival.Hops,
 		PossibleDuplicate: s.arrival.PossibleDuplicate,
 		MTime:             s.arrival.MTime,
+		Run:               s.arrival.Run,
 	}
 	r.publishedAt(s.in.cfg.seams.now())
 	r.inOrder = s.arrival.InOrder && r.key.kind == keyItem
@@ -373,6 +375,9 @@ func (s *staging) sendResult(receipt spool.Receipt, err error) {
 	}
 }
 
+// hasOutcome reports whether the publisher has decided about the item.
+func (s *staging) hasOutcome() bool { return s.step == stepRenamed || s.rejection != nil }
+
 // Keep implements spool.Staging.
 func (s *staging) Keep() error { return s.finish(s.keep) }
 
@@ -407,6 +412,9 @@ func (s *staging) end() {
 	s.in.health.uploads.record(s.row.key, cmp.Or(s.failure, s.err))
 	s.in.health.inUse.record(s.row.publishedAs, s.failure, s.in.cfg.seams.now)
 	s.in.counts.receiving.Add(-1)
+	if s.isOfRun {
+		s.in.runs.senders.addUploads(s.row.key.id().Spool, -1)
+	}
 	s.in.index.release(s.row.key)
 	s.in.index.leave()
 }

@@ -29,12 +29,23 @@ type Stats struct {
 	// of a conflict.
 	Published int64
 	Renamed   int64
+	// RenamedResults counts the published results that lack the name that their command has chosen. LastRenamed is the latest.
+	RenamedResults int64
+	LastRenamed    RenamedResult
+	// Incomplete describes the runs whose results are held back, as of the last Open or Follow.
+	Incomplete IncompleteRuns
 	// Duplicates counts arrivals of items that had been published before.
 	Duplicates int64
 	// SyncFailures counts failed syncs. Most of them drop the content of one item or group.
 	SyncFailures int64
 	// StagedBytes counts content as it is written, so it grows during an upload.
 	StagedBytes int64
+}
+
+// RenamedResult is a result whose name was in use.
+type RenamedResult struct {
+	Input       string // the path of its job's file
+	PublishedAs string
 }
 
 // counts holds the values behind Stats. It survives a replacement of the directory.
@@ -44,6 +55,9 @@ type counts struct {
 	unread
 
 	dead, published, renamed, duplicates, syncFailures, stagedBytes atomic.Int64
+
+	renamedResults atomic.Int64
+	lastRenamed    atomic.Pointer[RenamedResult]
 
 	withdrawn atomic.Int64 // files that senders have withdrawn, and that have not returned
 	receiving atomic.Int64 // uploads in flight
@@ -55,8 +69,13 @@ func (c *counts) addPublished(r row) {
 		return
 	}
 	c.published.Add(1)
-	if r.publishedAs != r.path() && r.number() == 0 {
+	isRenamed := r.publishedAs != r.path() && r.number() == 0
+	if isRenamed {
 		c.renamed.Add(1)
+	}
+	if run := r.provenance.Run; run != nil && (isRenamed || run.Name.Restore(r.name) != r.name) {
+		c.lastRenamed.Store(&RenamedResult{Input: run.JobPath(), PublishedAs: r.publishedAs})
+		c.renamedResults.Add(1)
 	}
 }
 
@@ -80,6 +99,13 @@ func (in *Inbox) Stats() Stats {
 		StagedBytes:  c.stagedBytes.Load(),
 	}
 	s.Reason, s.InFlight, s.Partials = in.index.count()
+	s.RenamedResults = c.renamedResults.Load()
+	if last := c.lastRenamed.Load(); last != nil {
+		s.LastRenamed = *last
+	}
+	if incomplete := in.runs.status.Load(); incomplete != nil {
+		s.Incomplete = *incomplete
+	}
 	if l := c.diskStatus.Load(); l != nil {
 		s.Full = l.full
 		s.FreeBytes = l.free
@@ -149,6 +175,7 @@ func (in *Inbox) checkDisk() {
 	in.health.access.Store(&denied)
 	in.obstacles.recheck()
 	in.restoreOverdue()
+	in.runs.check()
 	in.scanner.step()
 }
 

@@ -52,8 +52,11 @@ func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	case t.cfg.AcknowledgeProcessed:
 		tag += spool.FileIDTag + string(k.fileID(a))
 	}
+	if a.Run != nil && (t.cfg.Results || t.cfg.OnConflict == ConflictReplace) {
+		tag += resultVersion{input: a.Run.Owner(), version: a.Run.Version}.tagLine()
+	}
 	if t.cfg.Worker {
-		tag += spool.WorkerTag + t.cfg.Cluster
+		tag += spool.WorkerTag + t.cfg.Cluster + k.originLine(a)
 	}
 	if a.From != "" {
 		tag += spool.SenderTag + a.From
@@ -167,6 +170,19 @@ func (k itemKey) fileID(a spool.Arrival) spool.FileID {
 		identity = append(identity, a.Digest[:]...)
 	}
 	return spool.NewFileID(append(identity, a.Name...))
+}
+
+// originLine returns the line of a worker's tag with the origin of a job, or "" if the sender states no order of its files.
+func (k itemKey) originLine(a spool.Arrival) string {
+	if a.Run != nil {
+		return a.Run.Onward(a.Name).TagLine(a.Run.Name.Restore(a.Name))
+	}
+	if k.kind != keyItem || a.Position.IsZero() {
+		return ""
+	}
+	id := k.beforeMove(a.IDSeed).id()
+	id.Spool = cmp.Or(a.StatedOutbox, id.Spool)
+	return spool.NewOrigin(a, ownerNameOf(a.Sender), id).TagLine(a.Name)
 }
 
 // beforeMove returns k with the seq that the file had before an operator moved it to another queue.

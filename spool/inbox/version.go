@@ -26,6 +26,8 @@ import (
 // its files late. The modification time counts as no later than the claim and the arrival, so one wrong time cannot
 // block later versions.
 //
+// Two results of one input are ordered by the versions of that input, because workers finish in any order.
+//
 // superseded.go has the steps for a version that is not published.
 
 // maxClockLead is how far a sender's clock may be ahead before the inbox assumes that it has been corrected since. With
@@ -44,7 +46,31 @@ type version struct {
 	arrived  time.Time      // by the inbox's clock; zero in a tag of version 0.6.0 or earlier
 	wins     bool           // see spool.Arrival.Wins
 
-	sender, hops string // from the other lines of the tag
+	sender, hops string        // from the other lines of the tag
+	result       resultVersion // the same; zero unless the file is a result
+}
+
+// resultVersion says of which version of which input a file is a result.
+type resultVersion struct {
+	input   spool.InputID
+	version spool.Version
+}
+
+func (r resultVersion) tagLine() string {
+	return fmt.Sprintf("%s%s %s", spool.ResultTag, r.input, r.version)
+}
+
+func resultVersionOf(tag string) (r resultVersion) {
+	input, text := tagFields(tag, spool.ResultTag)
+	if input != "" && r.version.UnmarshalText([]byte(text)) == nil {
+		r.input = spool.InputID(input)
+	}
+	return r
+}
+
+// hasInputOf reports whether two versions are results of the same input.
+func (v version) hasInputOf(other version) bool {
+	return v.result.input != "" && v.result.input == other.result.input
 }
 
 // tagLines returns the version as lines of a tag.
@@ -71,6 +97,7 @@ func versionOf(tag string) (v version, ok bool) {
 	v.wins = strings.Contains(tag, spool.WinsTag)
 	v.sender = spool.SenderOf(tag)
 	v.hops = spool.HopsOf(tag)
+	v.result = resultVersionOf(tag)
 	v.id, err = spool.ParseID(id)
 	return v, err == nil
 }
@@ -96,6 +123,9 @@ func (v version) written() time.Time {
 
 // supersedes reports whether the published version v is newer than a staged version.
 func (v version) supersedes(staged version) bool {
+	if order := v.result.version.Compare(staged.result.version); order != 0 && v.hasInputOf(staged) {
+		return order > 0
+	}
 	if v.id.Spool != staged.id.Spool {
 		return v.supersedesOtherOutbox(staged)
 	}
@@ -160,6 +190,10 @@ func (t *tagStore) checkVersion(s *staging) error {
 	staged, ok := versionOf(tag)
 	if !ok || !existing.supersedes(staged) {
 		return nil
+	}
+	if existing.hasInputOf(staged) {
+		r.isSuperseded = true
+		return errSuperseded
 	}
 	// Without a position, a retry of an old version looks like a deliberate return to it. The sender keeps the file.
 	mayBeLater := staged.id.Epoch != existing.id.Epoch || staged.id.Seq > existing.latestSeq()
