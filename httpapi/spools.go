@@ -239,6 +239,18 @@ type InboxCounts struct {
 	Unprotected Unprotected `json:"unprotected,omitzero"` // published files that no sender retains
 	// Worker is set if the inbox has the option worker, so that senders may move its unfinished files.
 	Worker bool `json:"worker,omitempty"`
+	// HeldResults counts the results that the option results holds back now, because their runs are incomplete.
+	HeldResults int `json:"held_results,omitempty"`
+	// RenamedResults is omitted unless results of workers were published under other names.
+	RenamedResults RenamedResults `json:"renamed_results,omitzero"`
+}
+
+// RenamedResults counts the results whose names were in use.
+type RenamedResults struct {
+	Files uint64 `json:"files"`
+	// PublishedAs is the path of the latest one in the inbox, and Input is the path of its job's file.
+	PublishedAs string `json:"published_as"`
+	Input       string `json:"input"`
 }
 
 // Unread counts the files in an inbox that no consumer has taken. The count is a few seconds old,

@@ -93,6 +93,8 @@ type Step struct {
 	Outcome string `json:"outcome,omitempty"`
 	// Results is set for the step results.
 	Results *Results `json:"results,omitempty"`
+	// ResultOf is set for a received file that is the result of a worker.
+	ResultOf *Input `json:"result_of,omitempty"`
 
 	Reason string          `json:"reason,omitempty"`      // for a delivered file, why the previous attempt failed
 	Remedy string          `json:"remedy,omitempty"`      // what the operator should do
@@ -106,6 +108,14 @@ type Results struct {
 	Directory string   `json:"directory"` // in which they were published
 	Files     int      `json:"files"`
 	Names     []string `json:"names"` // the paths of the first 100 in that directory
+}
+
+// Input names the file from which a result was made, according to the result's worker. The beginning of a path of more than
+// 160 bytes is left out.
+type Input struct {
+	Name   string `json:"name"` // in a chain, the first input
+	Sender string `json:"sender,omitempty"`
+	Via    string `json:"via,omitempty"` // in a chain, the file of the last job
 }
 
 // TracedNode describes a node that a trace queried or failed to query.

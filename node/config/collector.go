@@ -40,6 +40,8 @@ type Collector struct {
 	// Tree also accepts hidden files, empty directories and the executable bit. It implies Subdirectories and the
 	// OnConflict "replace".
 	Tree bool `setting:"tree"`
+	// Results keeps one complete, current run of each job that sends its results here. It implies Subdirectories.
+	Results bool `setting:"results"`
 	// BySender publishes each file in a directory that has the name of its sender.
 	BySender bool `setting:"by_sender"`
 	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories, BySender and
@@ -88,6 +90,9 @@ func SupportsProcessed(dir string) bool { return inbox.CheckTags(dir) == nil }
 // HasDirectories reports whether the collector publishes files below the root of its inbox.
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
 
+// KeepsFiles reports whether the readers of the inbox usually leave its files in place.
+func (c Collector) KeepsFiles() bool { return c.OnConflict == "replace" || c.Results }
+
 func defaultCollector() Collector {
 	return Collector{OnConflict: "suffix", Acknowledge: AcknowledgePublished, FileMode: 0o640}
 }
@@ -107,6 +112,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 			field{"on_conflict", f.text(&c.OnConflict)},
 			field{"subdirectories", f.boolean(&c.Subdirectories)},
 			field{"tree", f.boolean(&c.Tree)},
+			field{"results", f.boolean(&c.Results)},
 			field{"by_sender", f.boolean(&c.BySender)},
 			field{"numbered", f.boolean(&c.Numbered)},
 			field{"acknowledge", f.text((*string)(&c.Acknowledge))},
@@ -119,7 +125,7 @@ func (f fileReader) collectors(n ast.Node, path string) {
 		)
 		if isMapping {
 			isGiven := func(setting string) bool { return f.positions.given(join(path, setting)) }
-			f.c.Collectors = append(f.c.Collectors, c.withTree(isGiven).withWorker(isGiven))
+			f.c.Collectors = append(f.c.Collectors, c.withTree(isGiven).withWorker(isGiven).withResults(isGiven))
 		}
 	})
 }
@@ -200,9 +206,12 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	}
 	c.checkListing(k, col)
 	k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
-	if col.Tree {
+	switch {
+	case col.Results:
+		checkResults(k, col)
+	case col.Tree:
 		checkTreeInbox(k, col)
-	} else {
+	default:
 		checkNumbered(k, col)
 	}
 	checkAcknowledge(k, col)

@@ -16,6 +16,7 @@ const (
 	OptionBySender  = "by-sender" // each sender has a directory
 	OptionProcessed = "processed" // a sender retains a file until it is processed
 	OptionWorker    = "worker"    // senders also move unfinished files to other workers
+	OptionResults   = "results"   // the inbox keeps one complete, current run of each job
 )
 
 // OptionsByCluster maps a cluster to the names of the options of its inbox.
@@ -46,6 +47,14 @@ func InboxOptions() []InboxOption {
 			apply: func(c *Collector) {
 				c.Worker = true
 				c.Acknowledge = AcknowledgeProcessed
+			},
+		},
+		{
+			Name:    OptionResults,
+			Setting: "results: true",
+			apply: func(c *Collector) {
+				c.Results = true
+				c.Subdirectories = true
 			},
 		},
 	}
@@ -79,6 +88,11 @@ func CheckInboxOptions(options fsm.InboxOptions) error {
 		if option := RetainOption(names); option != "" && slices.Contains(names, OptionReplace) {
 			return fmt.Errorf("the inbox for %.100s cannot have both %s and replace, because a file that is replaced before it is read would count as processed", cluster, option)
 		}
+		for _, other := range names {
+			if reason := againstResults[other]; reason != "" && slices.Contains(names, OptionResults) {
+				return fmt.Errorf("the inbox for %.100s cannot have both %s and results, because %s", cluster, other, reason)
+			}
+		}
 	}
 	return nil
 }
@@ -99,13 +113,13 @@ func CheckOptionChange(on, off fsm.InboxOptions) error {
 }
 
 // InvitationVersion returns the format of an invitation with the given scopes and options. Release 0.4.0 ignores
-// options. Without processed, its inbox would silently lack a protection that the operator relies on.
+// options. Without processed or results, its inbox would silently lack a protection that the operator relies on.
 func InvitationVersion(scopes []string, options fsm.InboxOptions) string {
 	if slices.Contains(scopes, fsm.ScopeWork) {
 		return keyring.InvitationVersionWork
 	}
 	for _, names := range options {
-		if RetainOption(names) != "" {
+		if RetainOption(names) != "" || slices.Contains(names, OptionResults) {
 			return keyring.InvitationVersionStrict
 		}
 	}

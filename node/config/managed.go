@@ -182,7 +182,7 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 	col.Cluster = cluster
 	col.Spool = path
 	col.Managed = true
-	col.Subdirectories = c.subdirectories
+	col.Subdirectories = col.Subdirectories || c.subdirectories
 	switch {
 	case c.Network.Tunnel:
 		col.Address = defaultAddress

@@ -23,6 +23,7 @@ func (c Config) SelectionWarnings() (ps Problems) {
 		k := c.checker(&ps, fmt.Sprintf("uploaders[%d]", i))
 		warnOfForeignPatterns(k, "match", u.Match)
 		warnOfForeignPatterns(k, "exclude", u.Exclude)
+		c.warnOfOwnResults(k, u)
 		if len(u.Match) == 0 || c.source.probes.isHung(u.Dir()) {
 			continue
 		}

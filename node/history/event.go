@@ -61,6 +61,11 @@ type Event struct {
 	Token    string `json:"token,omitempty"`  // id of the sender's token
 	// Hops lists the other nodes that a received file has passed according to its sender, as "a, b".
 	Hops string `json:"hops,omitempty"`
+	// Input and InputSender name the file of which a received file is a result, according to its worker. In a chain, that is
+	// the first input, and Via is the file of the last job. All are shortened by [spool.ShortenPath].
+	Input       string `json:"input,omitempty"`
+	InputSender string `json:"input_sender,omitempty"`
+	Via         string `json:"via,omitempty"`
 	// Repeated reports that the collector had already published a delivered file, at some time after Taken.
 	Repeated bool `json:"repeated,omitempty"`
 	// Retained reports that the outbox keeps a delivered file until it is processed. For a received file, it
@@ -139,6 +144,7 @@ func (e *Event) appendTo(b []byte) []byte {
 		{`,"name":`, e.Name}, {`,"as":`, e.As}, {`,"id":`, e.ID}, {`,"spool":`, e.Spool}, {`,"queue":`, e.Queue},
 		{`,"to":`, e.To}, {`,"peer":`, e.Peer}, {`,"sender":`, e.Sender}, {`,"token":`, e.Token}, {`,"hops":`, e.Hops},
 		{`,"former_id":`, e.FormerID}, {`,"reason":`, e.Reason}, {`,"winner":`, e.Winner},
+		{`,"input":`, e.Input}, {`,"input_sender":`, e.InputSender}, {`,"via":`, e.Via},
 	} {
 		if f.value != "" {
 			b = appendText(b, f.key, f.value)

@@ -9,14 +9,15 @@ import (
 	"os"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Query selects the events of [Log.Find].
 type Query struct {
-	Name    string         // selects the events whose Name or As equals it, or that have it as an id
-	Pattern *spool.Pattern // if not nil, it selects the events whose Name or As matches it instead
+	Name    string         // selects the events whose Name, As, Input or Via equals it, or that have it as an id
+	Pattern *spool.Pattern // if not nil, it selects the events of which one of those matches it instead
 	// Before continues a search; see [Found.Continue]. If it is not zero, the search skips the segments
 	// that begin at or after it.
 	Before time.Time
@@ -41,7 +42,7 @@ func (q Query) selector() (part []byte, matches func(Event) bool) {
 	if p := q.Pattern; p != nil {
 		part = appendQuoted(nil, p.Literal())
 		matchesName := func(name string) bool { return name != "" && p.Matches(name) }
-		return part[1 : len(part)-1], func(e Event) bool { return matchesName(e.Name) || matchesName(e.As) }
+		return part[1 : len(part)-1], func(e Event) bool { return slices.ContainsFunc([]string{e.Name, e.As, e.Input, e.Via}, matchesName) }
 	}
 	if _, err := spool.ParseID(q.Name); err == nil { // a stand-in knows the file under another id with the same end
 		claim := ClaimOf(q.Name)
@@ -49,9 +50,16 @@ func (q Query) selector() (part []byte, matches func(Event) bool) {
 			return e.Name == q.Name || e.As == q.Name || ClaimOf(e.ID) == claim || ClaimOf(e.FormerID) == claim
 		}
 	}
-	// The colon excludes JSON field names.
-	return appendQuoted([]byte{':'}, q.Name), func(e Event) bool {
-		return q.Name != "" && (e.Name == q.Name || e.As == q.Name || e.ID == q.Name)
+	part = appendQuoted([]byte{':'}, q.Name) // the colon excludes JSON field names
+	input := spool.ShortenPath(q.Name)
+	if input != q.Name { // only the end is common to both forms
+		_, size := utf8.DecodeRuneInString(input)
+		part = appendQuoted(nil, input[size:])[1:]
+	}
+	return part, func(e Event) bool {
+		isFile := e.Name == q.Name || e.As == q.Name || e.ID == q.Name
+		isResult := e.Input == input || e.Via == input
+		return q.Name != "" && (isFile || isResult)
 	}
 }
 

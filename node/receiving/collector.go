@@ -85,6 +85,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		OnConflict:           inbox.Conflict(c.OnConflict),
 		Subdirectories:       c.Subdirectories,
 		Tree:                 c.Tree,
+		Results:              c.Results,
 		BySender:             c.BySender,
 		Numbered:             c.Numbered,
 		FileMode:             c.FileMode,

@@ -92,6 +92,11 @@ func (r recorder) eventOf(p inbox.Publication) history.Event {
 		e.Retained = err == nil
 		e.Worker = r.isWorker
 	}
+	if p.Run != nil {
+		e.Input = p.Run.First.Path
+		e.InputSender = p.Run.First.Sender
+		e.Via = p.Run.Via.Path
+	}
 	if p.PublishedAs != p.Name {
 		e.As = p.PublishedAs
 	}

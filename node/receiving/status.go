@@ -130,10 +130,29 @@ func (r *role) issues() []health.Issue {
 			fmt.Sprintf("new versions wait at their senders, because the files are in use by another program (example file: %s)", held[0]),
 			"if this persists, close the files in the program that reads "+r.cfg.Spool)).Affecting(len(held), time.Time{}))
 	}
+	all = append(all, r.runIssues(box.Stats().Incomplete, time.Now())...)
 	if st, now := box.Stats(), time.Now(); r.lacksReader(st.Unread, now) {
 		all = append(all, readerIssue(r.subject(), r.cfg.Spool, st.Unread, now))
 	}
 	return all
+}
+
+// runNoticeAge is how long a run may go without a new result before the status shows it.
+const runNoticeAge = time.Minute
+
+// runIssues describes the runs whose results an inbox holds back.
+func (r *role) runIssues(runs inbox.IncompleteRuns, now time.Time) (all []health.Issue) {
+	if runs.Interrupted != "" {
+		all = append(all, r.subject().Issue("interrupted run", spool.Stuck(spool.CodeDisk,
+			fmt.Sprintf("only some results of %q are published", runs.Interrupted),
+			"remove the cause, which the node's log names; the inbox then publishes the rest")))
+	}
+	if runs.Results == 0 || now.Sub(runs.Since) < runNoticeAge {
+		return all
+	}
+	reason := fmt.Sprintf("results are held back until their runs are complete (example input: %s)", runs.Input.Path)
+	remedy := "nothing is needed if the job runs again or was cancelled; the inbox removes these results by " + runs.Until.UTC().Format(time.DateOnly)
+	return append(all, r.subject().Issue("incomplete runs", spool.Waiting(spool.CodeIncompleteRun, reason, remedy)).Affecting(runs.Results, runs.Since))
 }
 
 // obstacleIssue describes the entries of an inbox because of which files were rejected. It explains the first entry for each
@@ -155,10 +174,11 @@ func obstacleIssue(subject health.Subject, obstacles []inbox.Obstacle) health.Is
 	return subject.Issue("obstacles", spool.Stuck(spool.CodeDisk, message.Of(reason).OneLine(), remedy))
 }
 
-// lacksReader reports whether the consumer has fallen behind. The files of a tree are meant to stay, and the
+// lacksReader reports whether the consumer has fallen behind. The files of a tree and results are meant to stay, and the
 // option worker has its own issues.
 func (r *role) lacksReader(u inbox.Unread, now time.Time) bool {
-	return !r.cfg.Tree && !r.cfg.Worker && u.Behind(now)
+	areMeantToStay := r.cfg.Tree || r.cfg.Results
+	return !areMeantToStay && !r.cfg.Worker && u.Behind(now)
 }
 
 // blockers returns the issues under which an inbox accepts no file at all, the most specific first.

@@ -43,7 +43,7 @@ func (r *role) locate(ctx context.Context, open func(string) (disk.Dir, error), 
 	queue := outbox.QueueName(string(r.cfg.Cluster), string(r.cfg.ID))
 	front := r.frontFinder(ctx)
 	remedy := "if this persists, check the program that reads " + r.cfg.Spool
-	if r.cfg.OnConflict == "replace" { // its readers leave the files in place
+	if r.cfg.KeepsFiles() {
 		remedy = ""
 	}
 	for name, e := range last {

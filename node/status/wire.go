@@ -289,6 +289,12 @@ func inboxSpool(s receiving.Status, worst health.Issue) httpapi.Spool {
 			SyncFailures: uint64(st.SyncFailures),
 			RefusedConns: s.RefusedConns,
 			Worker:       c.Worker,
+			HeldResults:  st.Incomplete.Results,
+			RenamedResults: httpapi.RenamedResults{
+				Files:       uint64(st.RenamedResults),
+				PublishedAs: st.LastRenamed.PublishedAs,
+				Input:       st.LastRenamed.Input,
+			},
 		},
 		Each: &httpapi.EachCounts{
 			Dead:      s.Each.Dead,

@@ -112,6 +112,7 @@ var (
 
 	metricReceiving    = gauge("inbox_receiving_files", "Files that an inbox is receiving.", "inbox", "collector")
 	metricPartial      = gauge("inbox_partial_files", "Interrupted uploads that can be resumed.", "inbox", "collector")
+	metricHeldResults  = gauge("inbox_held_results", "Results that wait in an inbox for the other results of their runs.", "inbox", "collector")
 	metricPublished    = counter("inbox_published_files_total", "Files that were published in an inbox.", "inbox", "collector")
 	metricUnread       = gauge("inbox_files", "Files that no consumer has taken yet. The count is a few seconds old, or up to a minute for 100,000 files or more.", "inbox", "collector")
 	metricUnreadTime   = gauge("inbox_oldest_timestamp_seconds", "Arrival time of the oldest file. An empty inbox has no series.", "inbox", "collector")

@@ -258,6 +258,7 @@ func (s scrape) inbox(sp httpapi.Spool) {
 	}
 	s.emit(metricReceiving, float64(sp.InFlight), sp.Name, c.Collector)
 	s.emit(metricPartial, float64(sp.Queued), sp.Name, c.Collector)
+	s.emit(metricHeldResults, float64(c.HeldResults), sp.Name, c.Collector)
 	s.emit(metricPublished, float64(c.Published), sp.Name, c.Collector)
 	if u := c.Unread; u != nil {
 		s.emit(metricUnread, float64(u.Files), sp.Name, c.Collector)

@@ -165,6 +165,9 @@ func (s *Search) stepOf(e history.Event) httpapi.Step {
 		step.PeerVerified = e.Verified
 		step.ClaimedHops = e.UnverifiedHops(s.names)
 	}
+	if e.Input != "" {
+		step.ResultOf = &httpapi.Input{Name: e.Input, Sender: e.InputSender, Via: e.Via}
+	}
 	return step
 }
 

@@ -144,7 +144,8 @@ func describeGaps(gaps []history.Gap) string {
 func (t *Tracer) unknownSenders(s *Search, present map[string]string) (all []httpapi.TracedNode) {
 	known := map[string]bool{"": true}
 	for _, e := range s.Events {
-		if e.Kind != history.Received || present[e.Peer] != "" || known[e.Peer] {
+		needsSender := e.Kind == history.Received && e.Input == "" // the event of a result has what its worker would add
+		if !needsSender || present[e.Peer] != "" || known[e.Peer] {
 			continue
 		}
 		known[e.Peer] = true

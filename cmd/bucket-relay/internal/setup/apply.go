@@ -174,7 +174,7 @@ func (p Plan) change() (c *Change, err error) {
 			dir:            s.Path,
 			isInbox:        true,
 			isTree:         p.Local.Collect.HasTree(s),
-			subdirectories: p.Local.Collect.Subdirectories(s, p.Subdirectories),
+			subdirectories: p.CollectsSubdirectories(s),
 		})
 	}
 	if p.Archive != "" {

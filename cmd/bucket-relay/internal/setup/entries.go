@@ -249,7 +249,7 @@ func (c *Change) addInbox(s Spool, a Addition) error {
 // changeInbox applies an addition to one inbox. A new inbox has no path yet.
 func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 	isNew := old.Spool == ""
-	subdirectories := *cmp.Or(a.Subdirectories, &old.Subdirectories)
+	subdirectories := *cmp.Or(a.Subdirectories, new(old.Subdirectories || slices.Contains(a.On[s.Cluster], config.OptionResults)))
 	path := cmp.Or(s.Path, old.Spool, filepath.Join(a.Dir, config.InDir, s.Cluster))
 	var all, changes []edit.Setting
 	if !isNew && !isPath(old.Spool, path) {
@@ -282,7 +282,8 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 	if err := config.CheckTurnedOff(kept, a.Off); err != nil {
 		return err
 	}
-	choose("subdirectories", "true", "false", old.Subdirectories, subdirectories)
+	losesResults := old.Results && slices.Contains(a.Off[s.Cluster], config.OptionResults) // which may only have implied them
+	choose("subdirectories", "true", "false", old.Subdirectories && !losesResults, subdirectories)
 	gainsTree := !old.Tree && a.options[config.OptionTree] == "true"
 	c.Inboxes = append(c.Inboxes, Opened{
 		Spool:             Spool{s.Cluster, path},

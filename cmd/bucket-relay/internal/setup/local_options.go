@@ -135,6 +135,11 @@ func (p Plan) UnorderedCopies() []Spool {
 	return slices.DeleteFunc(slices.Clone(p.CopyDirs), func(s Spool) bool { return p.rights().SendOptions[s.Cluster]["ordered"] != "true" })
 }
 
+// CollectsSubdirectories reports whether an inbox accepts subdirectories.
+func (p Plan) CollectsSubdirectories(s Spool) bool {
+	return p.Local.Collect.Subdirectories(s, p.Subdirectories) || slices.Contains(p.InboxOptions()[s.Cluster], config.OptionResults)
+}
+
 // sendsTrees reports whether any outbox includes its subdirectories.
 func (p Plan) sendsTrees() bool {
 	return slices.ContainsFunc(p.Outboxes(), func(s Spool) bool { return p.Local.Send.Subdirectories(s, p.Subdirectories) })

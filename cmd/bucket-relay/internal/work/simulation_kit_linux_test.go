@@ -26,6 +26,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
@@ -39,6 +40,7 @@ type farm struct {
 	pools    int
 	slots    int // of each worker
 	machines []*machine
+	command  jobCommand
 
 	hubDir string
 	hub    atomic.Pointer[node.Node] // nil while it is stopped
@@ -66,10 +68,24 @@ collectors: [ { cluster: done, spool: in, address: 0.0.0.0 } ]
 
 var poolNames = []string{"first", "second"}
 
-// newFarm starts the hub and the workers. Call it in [simnet.Test].
+// jobCommand is the command of all workers.
+type jobCommand func(m *machine, kill context.Context, p *process, a command.Attempt) command.Exit
+
+// newFarm starts the hub and the workers, and checks the properties of every job. Call it in [simnet.Test].
 func newFarm(t *testing.T, slots int, poolSizes ...int) *farm {
 	t.Helper()
-	f := &farm{Network: simnet.Of(t), record: newRecord(t), t: t, pools: len(poolSizes), slots: slots}
+	f := startFarm(t, hubSettings, (*machine).runCommand, slots, poolSizes...)
+	var observing sync.WaitGroup
+	observing.Go(func() { f.observeLoop(t.Context()) })
+	t.Cleanup(observing.Wait)
+	t.Cleanup(f.checkRecord)
+	return f
+}
+
+// startFarm starts a hub with the given settings, and the workers.
+func startFarm(t *testing.T, settings string, command jobCommand, slots int, poolSizes ...int) *farm {
+	t.Helper()
+	f := &farm{Network: simnet.Of(t), record: newRecord(t), t: t, pools: len(poolSizes), slots: slots, command: command}
 	f.hubDir = f.newDir()
 	if !config.SupportsProcessed(f.hubDir) {
 		t.Skip("the file system has no extended attributes")
@@ -77,7 +93,7 @@ func newFarm(t *testing.T, slots int, poolSizes ...int) *farm {
 	f.must(errors.Join(os.Mkdir(filepath.Join(f.hubDir, "in"), 0o700), os.Mkdir(filepath.Join(f.hubDir, "out"), 0o700)))
 	key := keyring.NewKey(time.Now()).Secret()
 	f.must(datadir.WriteSecret(filepath.Join(f.hubDir, "secret"), key))
-	nodetest.MustWrite(t, filepath.Join(f.hubDir, "relay.yaml"), hubSettings)
+	nodetest.MustWrite(t, filepath.Join(f.hubDir, "relay.yaml"), settings)
 	f.startHub()
 	t.Cleanup(f.stopHub)
 	access, err := launch.InvitedAccess(setup.Plan{Invitation: setup.Invitation{Keys: key}})
@@ -93,10 +109,6 @@ func newFarm(t *testing.T, slots int, poolSizes ...int) *farm {
 		}
 	}
 	f.awaitWorkers()
-	var observing sync.WaitGroup
-	observing.Go(func() { f.observeLoop(t.Context()) })
-	t.Cleanup(observing.Wait)
-	t.Cleanup(f.checkRecord)
 	return f
 }
 

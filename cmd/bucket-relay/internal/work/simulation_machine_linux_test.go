@@ -126,7 +126,7 @@ func (m *machine) start(ctx context.Context) error {
 			Report:         func(each.Result) {},
 			OnError:        func(err error) { notify(err.Error()) },
 			Poller:         simnet.Poll,
-			RunCommand:     func(kill context.Context, a command.Attempt) command.Exit { return m.runCommand(kill, p, a) },
+			RunCommand:     func(kill context.Context, a command.Attempt) command.Exit { return m.farm.command(m, kill, p, a) },
 		},
 	}
 	servers, err := findServers(ctx, cfg)
@@ -217,7 +217,7 @@ func (m *machine) abort(p *process) {
 	m.farm.wantNoError(errors.Join(p.node.Close(), p.dir.release()))
 }
 
-// runCommand is the command of all workers. The result has the number of its run.
+// runCommand is the command of [newFarm]. The result has the number of its run.
 func (m *machine) runCommand(kill context.Context, p *process, a command.Attempt) command.Exit {
 	terminated := command.Exit{Ran: true, Code: -1, Err: errors.New("signal: terminated")}
 	if p.isKilled.Load() {

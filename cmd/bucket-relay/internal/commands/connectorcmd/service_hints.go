@@ -30,7 +30,7 @@ func queryClusters(ctx context.Context, node setup.Installed) map[string]httpapi
 func suggestWorker(inboxes []config.Collector, dir string, clusters map[string]httpapi.Cluster) []string {
 	for _, col := range inboxes {
 		cluster := string(col.Cluster)
-		wouldGain := !col.Worker && !col.Numbered && !col.HasOption(config.OptionReplace)
+		wouldGain := !col.Worker && !col.Numbered && !col.KeepsFiles()
 		if wouldGain && clusters[cluster].Mode == "one" && config.Resolve(col.Spool) == config.Resolve(dir) {
 			return []string{fmt.Sprintf("files wait in this inbox while the service is slow or stopped; to let other workers take them, "+
 				"run %s on each machine with an inbox for %s", cli.Suggest("add", "--collect", cluster+",worker"), cluster)}

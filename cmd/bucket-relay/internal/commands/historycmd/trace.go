@@ -323,9 +323,9 @@ func describeStep(s httpapi.Step, wide bool) string {
 			return "reached " + recipient + fromSender(s) + ", but the inbox kept " + spool.VersionOf(s.Winner)
 		}
 		if s.Superseded {
-			return "reached " + recipient + fromSender(s) + ", but the inbox kept a newer version"
+			return "reached " + recipient + fromSender(s) + ", but the inbox kept a newer version" + resultOf(s)
 		}
-		return "was published in " + recipient + publishedAs(s) + fromSender(s) + duplicateNote(s)
+		return "was published in " + recipient + publishedAs(s) + fromSender(s) + resultOf(s) + duplicateNote(s)
 	case httpapi.StepRetained, httpapi.StepProcessed, httpapi.StepFailed, httpapi.StepDiscarded:
 		return describeOutcomeStep(s, queue)
 	case httpapi.StepWithdrawn:
@@ -446,6 +446,22 @@ func describeClaimedHops(hops []string) string {
 func isOwnFile(sender, receiver, id string) bool {
 	_, err := spool.ParseID(id) // other programs use other ids
 	return sender == receiver && err == nil
+}
+
+// resultOf names the input of a result.
+func resultOf(s httpapi.Step) string {
+	in := s.ResultOf
+	if in == nil {
+		return ""
+	}
+	text := "; it is a result of " + in.Name
+	if in.Sender != "" {
+		text += " from " + in.Sender
+	}
+	if in.Via != "" {
+		text += ", by way of " + in.Via
+	}
+	return text
 }
 
 func publishedAs(s httpapi.Step) string {

@@ -22,6 +22,7 @@ import (
 const resendHelp = `Send files from the archives of a node's outboxes again, under their original
 names and oldest first. Run the command against the node that sent the files.
 A copied directory counts as an archive, from the time when each file was found.
+--all selects every file, for example to convert a whole library again.
 The archive stays unchanged. Files that are not archived yet, because they wait
 for another inbox or are dead letters there, are included. An ordered outbox
 repeats the order in which its files were completed.
@@ -43,6 +44,7 @@ type resendFlags struct {
 	selected    httpapi.Resend
 	period      func() (since, until time.Time, err error)
 	outbox      *string
+	all         bool
 	dryRun, yes bool
 }
 
@@ -50,14 +52,17 @@ type resendFlags struct {
 func NewResend() *cobra.Command {
 	var o resendFlags
 	cmd := &cobra.Command{
-		Use:   "resend --since TIME [--match PATTERN] [--to COLLECTOR]",
+		Use:   "resend (--since TIME | --all) [--match PATTERN] [--to COLLECTOR]",
 		Short: "Send archived files again",
 		Long:  resendHelp,
 		Example: `  sudo bucket-relay resend --since 7d --match hello.txt --dry-run
   sudo bucket-relay resend --since 2026-07-01 --match '*.txt' --yes
-  sudo bucket-relay resend --since 30d --to b --yes`,
+  sudo bucket-relay resend --since 30d --to b --yes
+  sudo bucket-relay resend --all --match '*.txt' --dry-run`,
 	}
 	o.period = cli.PeriodFlags(cmd, "archived")
+	cmd.Flags().BoolVar(&o.all, "all", false, "select files of any age, such as a whole copied directory")
+	cmd.MarkFlagsMutuallyExclusive("all", "since")
 	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")
 	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `collector` (default: follow the rules)")
 	cmd.Flags().BoolVar(&o.selected.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
@@ -121,8 +126,11 @@ func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resen
 			return r, "", cli.Usage(fmt.Errorf("--%s is empty", flag))
 		}
 	}
+	if o.all {
+		r.Since = time.Unix(0, 0).UTC() // a node needs a time
+	}
 	if r.Since.IsZero() {
-		return r, "", cli.Usage(errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d"))
+		return r, "", cli.Usage(errors.New("--since is missing; give a date such as 2026-07-01 or an age such as 7d, or use --all"))
 	}
 	if r.To != "" {
 		to, err := lookup.FindCollector(ctx, c.Node, r.To)

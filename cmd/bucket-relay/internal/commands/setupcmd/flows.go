@@ -3,6 +3,7 @@ package setupcmd
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
@@ -43,10 +44,15 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 	} else if !u.Subdirectories {
 		printLine(w, "", "a subdirectory is reported as stuck, unless both ends have --subdirectories")
 	}
-	if u.Copy != "" && !u.Tree {
+	if u.Copy != "" && !u.Tree && !collectsResults(f.config) {
 		printLine(w, "", "a changed file arrives as NAME~2, unless the inbox has the option replace or tree")
 		printLine(w, "", "to copy the whole tree, append ,tree to --copy here and to --collect at the inbox")
 	}
+}
+
+// collectsResults reports whether the node has an inbox with the option results, so that its files are probably jobs.
+func collectsResults(c config.Config) bool {
+	return slices.ContainsFunc(c.Collectors, func(col config.Collector) bool { return col.Results })
 }
 
 func (f flows) printInbox(w io.Writer, s setup.Spool) {
@@ -61,7 +67,12 @@ func (f flows) printInbox(w io.Writer, s setup.Spool) {
 		if col.BySender {
 			printLine(w, "", "each sender gets its own subdirectory")
 		}
-		if col.HasOption(config.OptionReplace) {
+		switch replaces := col.HasOption(config.OptionReplace); {
+		case col.Results && replaces:
+			printLine(w, "", "it keeps the current results of each job, and overwrites any file that is no result")
+		case col.Results:
+			printLine(w, "", "it keeps the current results of each job, and overwrites no other file")
+		case replaces:
 			printLine(w, "", "a new file replaces a file with the same name")
 		}
 	}

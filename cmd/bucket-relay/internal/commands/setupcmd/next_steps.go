@@ -119,7 +119,7 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	case len(p.Collect) > 0:
 		purpose = "Invite a machine that sends files here"
 		flags = "--send " + config.ShellWord(p.Collect[0])
-		hasSubdirectories = p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories)
+		hasSubdirectories = p.CollectsSubdirectories(p.Inboxes()[0])
 		if p.Local.Collect.HasTree(p.Inboxes()[0]) {
 			purpose += "; it then joins with --copy " + p.Collect[0] + "=DIRECTORY,tree"
 		}

@@ -99,6 +99,9 @@ also gives 1.`,
 		if err != nil && *processed && ctx.Err() == nil {
 			result.Failed, result.Failures = w.listFailures(ctx, state)
 		}
+		if *processed && w.states > 0 && ctx.Err() == nil {
+			result.Renamed = w.listRenamed(ctx)
+		}
 		return cmp.Or(cli.Show(c, result, nil, w.print), err)
 	})
 }
@@ -111,6 +114,8 @@ type waitResult struct {
 	// Failed has the first files that have failed at their consumers, and Failures counts all. Only --processed sets them.
 	Failed   []httpapi.DeadFile `json:"failed,omitempty"`
 	Failures int                `json:"failures,omitempty"`
+	// Renamed has the inboxes that have renamed results. Only --processed sets it.
+	Renamed []renamedAt `json:"renamed,omitempty"`
 }
 
 // waiting is one run of wait.
@@ -350,5 +355,6 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 		printUnasked(out, d.Unasked)
 		printProcessing(out, d)
 	}
+	printRenamed(out, result.Renamed)
 	w.printFailures(out, result)
 }
