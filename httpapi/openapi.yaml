@@ -2076,6 +2076,8 @@ components:
         acknowledge: { type: string, description: 'Processed if senders retain their files until the consumer has finished with them. It is omitted for the default, published.' }
         unprotected: { $ref: '#/components/schemas/Unprotected' }
         worker: { type: boolean, description: 'Set if the inbox has the option worker, so that senders may move its unfinished files.' }
+        held_results: { type: integer, description: 'Counts the results that the option results holds back now, because their runs are incomplete.' }
+        renamed_results: { $ref: '#/components/schemas/RenamedResults' }
     InboxWork:
       description: 'The `Work` of one inbox in a network.'
       type: object
@@ -2096,6 +2098,14 @@ components:
       required: [collectors]
       properties:
         collectors: { type: array, items: { type: string }, description: 'Has the ids of the cluster''s collectors that belong to locked-out devices of the caller''s site. The caller takes over such a collector by registering its id.' }
+    Input:
+      description: 'Names the file from which a result was made, according to the result''s worker. The beginning of a path of more than 160 bytes is left out.'
+      type: object
+      required: [name]
+      properties:
+        name: { type: string, description: 'in a chain, the first input' }
+        sender: { type: string }
+        via: { type: string, description: 'in a chain, the file of the last job' }
     InvitationRequest:
       description: 'The body of POST /v1/invitations.'
       type: object
@@ -2553,6 +2563,14 @@ components:
         collector: { $ref: '#/components/schemas/Subject' }
         root: { type: boolean, description: 'the command needs root, even on a site' }
         forwardable: { type: boolean, description: 'Set if a member can run the command for the node, with the flag --node or --site.' }
+    RenamedResults:
+      description: 'Counts the results whose names were in use.'
+      type: object
+      required: [files, published_as, input]
+      properties:
+        files: { type: integer, format: int64 }
+        published_as: { type: string, description: 'The path of the latest one in the inbox, and `input` is the path of its job''s file.' }
+        input: { type: string }
     ReplacedSite:
       description: 'The response to POST /v1/sites/{site}/replace.'
       type: object
@@ -3110,6 +3128,7 @@ components:
         possible_duplicate: { type: boolean, description: 'Reports that a delivered or received file may be at another collector too.' }
         outcome: { type: string, description: 'Set for the step retained. It is pending or failed, or processed or discarded while an ordered outbox waits for an earlier file. With failed, `reason` classifies the failure.' }
         results: { $ref: '#/components/schemas/Results' }
+        result_of: { $ref: '#/components/schemas/Input' }
         reason: { type: string, description: 'for a delivered file, why the previous attempt failed' }
         remedy: { type: string, description: 'what the operator should do' }
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }

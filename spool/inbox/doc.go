@@ -39,6 +39,7 @@
 //	index          index.go                holds the state of items in memory
 //	dirs           dirs.go, inherit.go     holds the directories open
 //	health         health.go               remembers the causes of failures
+//	runStore       runs*.go                keeps one run of each job
 //	withdrawals    withdrawals.go          lists the withdrawn files
 //	unreadScanner  unread.go               counts the unread files
 //
@@ -93,6 +94,7 @@
 //	      <id>                     content of an item from an outbox; withdrawn if its row is DELIVERED
 //	      foreign.<sha-256 of key> content of an upload with another idempotency key
 //	      plain.<random>           content of an upload without an idempotency key
+//	      held.<run>.<hash>        a result that waits for the rest of its run; <hash> is of its path
 //	      probe                    a short-lived test file
 //	      probe.new                left by versions 0.3.0 to 0.7.0; see writeahead.go
 //	    .new.stage/                second links to the stage files, while inherit.go replaces stage/
@@ -116,6 +118,15 @@
 // Recovery needs only ledger.db and stage/. If a PREPARED item has a stage file, recovery repeats
 // S6 and S7. Otherwise the item was published, because only S6 removes a prepared file. Recovery
 // does not look for the file in the inbox, because the consumer may already have removed it.
+//
+// With [Config.Results], a result takes these steps instead of S4 to S9, and gets no row. Only the last result of a run
+// takes R2 to R5.
+//
+//	R1 rename it to held.*, sync stage/, commit its record
+//	R2 check that the run is complete, and that its names are free or its own
+//	R3 like R1, and commit that the run is being published and is the input's newest version
+//	R4 rename the run's results into the inbox, sync, commit their records
+//	R5 remove the results that the run lacks, sync, commit that the job is published
 //
 // # Format of ledger.db
 //
@@ -158,6 +169,16 @@
 //	     | length (2) its node | length (2) hops
 //
 //	identity  inode number or 0 (8) | generation or 0 (8) | birth time in nanoseconds or 0 (8)
+//
+// The values of the next buckets are 01 | JSON | checksum (4); runs_ledger.go has their types. An input is the text of
+// [spool.Run.Owner], a job is an input and a [spool.Branch], and a run is a job and [spool.Run.ID].
+//
+//	runs     run       → runRecord      until R5
+//	held     run path  → heldRecord     until R4
+//	inputs   input     → inputRecord
+//	outputs  job       → version        the job is published
+//	         job path  → version        lists a result
+//	results  path      → resultRecord
 //
 // Only an inbox with [Config.AcknowledgeProcessed] writes location and processed. Version 0.5.0 ignores both.
 //

@@ -36,7 +36,8 @@
 // checksum.go detects a command that changes its input. scratch.go keeps parallel commands apart, and shortage.go decides
 // whether an attempt has filled a disk.
 // The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
-// its output, which is defined in stream.go or results.go. outputlog.go records results for a trace, and unsent.go
+// its output, which is defined in stream.go or results.go. statement.go describes its run to the results' inbox.
+// outputlog.go records results for a trace, and unsent.go
 // reports results that an outbox leaves out. share.go keeps the outputs off the bare mount point of a share. On Windows,
 // inuse.go waits for a file that another program holds.
 //

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 )
 
 // statement composes the [spool.Run] in the tags of one attempt's output. It states nothing unless the input is the job
@@ -41,7 +42,11 @@ func (s *statement) add(target string) {
 	}
 }
 
-func (s *statement) covers(target string) bool { return s.isJob && leftOutEntry(target) == "" }
+// covers reports whether a file is part of the run. A name such as a.part is, because an outbox sends it after a rename.
+func (s *statement) covers(target string) bool {
+	isHidden := strings.Contains("/"+target, "/.")
+	return s.isJob && !isHidden && !connector.IsSystemEntry(target, false)
+}
 
 // intended returns the path that a result would have if the inbox had not renamed the input.
 func (s *statement) intended(result string) string {

@@ -3,7 +3,6 @@ package setupcmd
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
@@ -44,15 +43,10 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 	} else if !u.Subdirectories {
 		printLine(w, "", "a subdirectory is reported as stuck, unless both ends have --subdirectories")
 	}
-	if u.Copy != "" && !u.Tree && !collectsResults(f.config) {
+	if u.Copy != "" && !u.Tree && resultsCluster(f.config) == "" { // otherwise the files are probably jobs
 		printLine(w, "", "a changed file arrives as NAME~2, unless the inbox has the option replace or tree")
 		printLine(w, "", "to copy the whole tree, append ,tree to --copy here and to --collect at the inbox")
 	}
-}
-
-// collectsResults reports whether the node has an inbox with the option results, so that its files are probably jobs.
-func collectsResults(c config.Config) bool {
-	return slices.ContainsFunc(c.Collectors, func(col config.Collector) bool { return col.Results })
 }
 
 func (f flows) printInbox(w io.Writer, s setup.Spool) {

@@ -230,7 +230,7 @@ func (m *machine) apply(ctx context.Context, c *cli.Call, p setup.Plan) error {
 	if m.start { // before the warnings, because systemd adjusts the data directory's owner
 		how := launch.Options{UseService: m.useService, Offline: m.offline}
 		running, startErr = launch.Start(ctx, p, result, how)
-		if startErr == nil && running.Condition.Status == spool.StatusStuck {
+		if startErr == nil && running.Condition.Status == spool.StatusStuck && !awaitsFirstInvitation(p, running.Condition) {
 			fmt.Fprintf(c.Stderr, "warning: %s; %s\n", console.Printable(running.Condition.Reason), console.Printable(running.Condition.Remedy))
 		}
 		if startErr == nil && running.Ready {

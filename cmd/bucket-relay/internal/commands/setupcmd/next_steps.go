@@ -9,6 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -116,6 +117,9 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	var hasSubdirectories bool
 	switch sources := slices.Concat(p.Outboxes(), p.CopyDirs); {
+	case len(sources) > 0 && resultsCluster(cfg) != "":
+		purpose = "Invite the workers that process these files"
+		flags = "--work " + config.ShellWord(sources[0].Cluster) + " --send " + config.ShellWord(resultsCluster(cfg))
 	case len(p.Collect) > 0:
 		purpose = "Invite a machine that sends files here"
 		flags = "--send " + config.ShellWord(p.Collect[0])
@@ -132,6 +136,24 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 		flags += " --subdirectories"
 	}
 	return purpose, flags
+}
+
+// resultsCluster returns the cluster of the first inbox with the option results, or "".
+func resultsCluster(cfg config.Config) string {
+	for _, col := range cfg.Collectors {
+		if col.Results {
+			return string(col.Cluster)
+		}
+	}
+	return ""
+}
+
+// awaitsFirstInvitation reports whether files wait because the network is new, so that no other machine can have an inbox
+// for them yet. The next steps say what to do.
+func awaitsFirstInvitation(p setup.Plan, c spool.Condition) bool {
+	isNewNetwork := p.IsMember() && len(p.Seeds) == 0 && p.Existing != setup.Renew
+	lacksInbox := func(s setup.Spool) bool { return !slices.Contains(p.Collect, s.Cluster) }
+	return isNewNetwork && c.Code == spool.CodeUnclaimed && slices.ContainsFunc(slices.Concat(p.Outboxes(), p.CopyDirs), lacksInbox)
 }
 
 // restartStep returns the restart after a renewal for which a reload is not enough.
