@@ -16,7 +16,7 @@ type InvitationRequest struct {
 	Collect []string `json:"collect,omitempty"` // clusters that get an inbox
 	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
-	// Options maps clusters in Collect to the options of their inboxes: by-sender, processed, replace or worker.
+	// Options maps clusters in Collect to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options map[string][]string `json:"options,omitempty"`
 	// Servers has the addresses at which the site reaches members: host, host:port or https URL. The default
 	// is the advertised addresses of two members.

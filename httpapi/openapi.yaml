@@ -2115,7 +2115,7 @@ components:
         send: { type: array, items: { type: string }, description: 'clusters that get an outbox' }
         collect: { type: array, items: { type: string }, description: 'clusters that get an inbox' }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
-        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed, replace or worker.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
         replace: { type: boolean, description: 'Invites the next device of the existing site `name`, with its current rights, and revokes its other tokens.' }
@@ -2755,7 +2755,7 @@ components:
         stop_send: { type: array, items: { type: string }, description: 'clusters that they may no longer send to' }
         stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for; the options return with the right' }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value restores the default. Semicolons separate several windows.' }
-        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options that their inboxes have from now on: by-sender, processed, replace or worker.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options that their inboxes have from now on: by-sender, processed, replace, results or worker.' }
         stop_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'options that the inboxes no longer have' }
         subdirectories: { type: boolean, description: 'whether outboxes and inboxes include subdirectories' }
         renew: { type: boolean, description: 'Switches the sites to tokens that renew themselves. A site whose token has a chosen expiry is switched only if `sites` has its name instead of a pattern.' }
@@ -2879,7 +2879,7 @@ components:
         send: { type: array, items: { type: string }, description: 'further clusters that the site may send to' }
         collect: { type: array, items: { type: string }, description: 'further clusters that the site may collect for' }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value restores the default.' }
-        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to further options of their inboxes: by-sender, processed, replace or worker.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to further options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'Turns the option on. It stays on if the site has it.' }
         valid: { type: string, example: '720h', description: 'Gives the new token a fixed lifetime. Without it, the token keeps a fixed end that the site has not reached yet, and otherwise renews itself.' }
         dry_run: { type: boolean, description: 'describe the effect without revoking or creating a token' }
@@ -2936,7 +2936,7 @@ components:
         send: { type: array, items: { type: string }, description: 'clusters, sorted' }
         collect: { type: array, items: { type: string }, description: 'clusters, sorted' }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
-        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace or worker.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'its outboxes and inboxes include subdirectories' }
         renews: { type: boolean, description: 'the site gets a new token before its token expires' }
         lifetime: { type: string, example: '8760h0m0s', description: 'The lifetime of each token of a site that renews.' }
@@ -3265,7 +3265,7 @@ components:
         site: { type: string, description: 'The name under which a client node with this token appears. It is optional, and excludes the scope admin.' }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs `site`.' }
         renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
-        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace or worker.' }
+        options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
     TokenRights:
       description: 'What a site''s token states. A member has verified its signature.'

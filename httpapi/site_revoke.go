@@ -53,7 +53,7 @@ type SiteReplacement struct {
 	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value
 	// restores the default.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
-	// Options maps clusters to further options of their inboxes: by-sender, processed, replace or worker.
+	// Options maps clusters to further options of their inboxes: by-sender, processed, replace, results or worker.
 	Options map[string][]string `json:"options,omitempty"`
 	// Subdirectories turns the option on. It stays on if the site has it.
 	Subdirectories bool `json:"subdirectories,omitempty"`

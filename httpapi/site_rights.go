@@ -16,7 +16,7 @@ type SiteRights struct {
 	Collect []string `json:"collect,omitempty"` // clusters, sorted
 	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
-	// Options maps clusters to the options of their inboxes: by-sender, processed, replace or worker.
+	// Options maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options        map[string][]string `json:"options,omitempty"`
 	Subdirectories bool                `json:"subdirectories,omitempty"` // its outboxes and inboxes include subdirectories
 	Renews         bool                `json:"renews,omitempty"`         // the site gets a new token before its token expires
@@ -81,7 +81,7 @@ type SiteChange struct {
 	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value
 	// restores the default. Semicolons separate several windows.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
-	// Options maps clusters to the options that their inboxes have from now on: by-sender, processed, replace or worker.
+	// Options maps clusters to the options that their inboxes have from now on: by-sender, processed, replace, results or worker.
 	Options        map[string][]string `json:"options,omitempty"`
 	StopOptions    map[string][]string `json:"stop_options,omitempty"`   // options that the inboxes no longer have
 	Subdirectories *bool               `json:"subdirectories,omitempty"` // whether outboxes and inboxes include subdirectories

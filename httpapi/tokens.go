@@ -22,7 +22,7 @@ type TokenRequest struct {
 
 	// Renew lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.
 	Renew bool `json:"renew,omitempty"`
-	// Options maps clusters to the options of their inboxes: by-sender, processed, replace or worker.
+	// Options maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options        map[string][]string `json:"options,omitempty"`
 	Subdirectories bool                `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 }

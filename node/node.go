@@ -176,6 +176,8 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 	n.loops.Go(n.outboxes.SweepLoop)
 	if results := n.outboxes.Results; results != nil {
 		n.loops.Go(func() { results.Loop(n.life) })
+	} else {
+		n.loops.Go(func() { n.outboxes.FailRejectedLoop(n.life, n.inboxes) })
 	}
 	n.state.SetPhase(status.Running)
 	n.log.Info("ready", "name", cfg.Name, "node", n.id.Get().NodeID, "http", n.Addr(), "version", version)

@@ -50,6 +50,7 @@ func (c Config) warnOfOwnResults(k checker, u Uploader) {
 		return
 	}
 	selection := u.Selection()
+	selection.Match = nil // it may match some results
 	for _, col := range c.Collectors {
 		below, err := filepath.Rel(Resolve(u.Copy), Resolve(col.Spool))
 		below = filepath.ToSlash(below)

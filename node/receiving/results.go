@@ -2,42 +2,58 @@ package receiving
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
-// errNoWorkInbox is returned while the inbox of the command work is not open.
+// errNoWorkInbox is returned while no inbox of a worker is open.
 var errNoWorkInbox = errors.New("the worker's inbox is not open")
 
-func (in *Inboxes) roleOfWork() (*role, error) {
-	for _, r := range in.all() {
-		if r.cfg.IsOfWork {
+// HasWorker reports whether an open inbox has the option worker.
+func (in *Inboxes) HasWorker() bool {
+	return slices.ContainsFunc(in.all(), func(r *role) bool { return r.cfg.Worker })
+}
+
+// awaiting returns the worker whose job awaits its results, or nil.
+func (in *Inboxes) awaiting(id spool.TrackingID) (*role, error) {
+	workers := slices.DeleteFunc(slices.Clone(in.all()), func(r *role) bool { return !r.cfg.Worker })
+	if len(workers) == 0 {
+		return nil, errNoWorkInbox
+	}
+	for _, r := range workers {
+		isAwaited, err := each.AwaitsOutput(r.cfg.Spool, id)
+		if err != nil {
+			return nil, err
+		}
+		if isAwaited {
 			return r, nil
 		}
 	}
-	return nil, errNoWorkInbox
+	return nil, nil
 }
 
-// AwaitsResults reports whether a job of the command work ends when its results have left the outbox. After false, the
-// results that the caller has seen before the call belong to a job that has failed or was deleted.
+// AwaitsResults reports whether the job of a worker ends when its results have left the outbox. After false, the results
+// that the caller has seen before the call belong to a job that has failed, was deleted, or is on another node.
 func (in *Inboxes) AwaitsResults(id spool.TrackingID) (bool, error) {
-	r, err := in.roleOfWork()
-	if err != nil {
-		return false, err
-	}
-	return each.AwaitsOutput(r.cfg.Spool, id)
+	r, err := in.awaiting(id)
+	return r != nil, err
 }
 
-// FailJob durably fails a job of the command work that awaits its results. It returns false and changes nothing if no
-// sender retains the job, because the results are then all that is left of the job.
+// FailJob durably fails a job that awaits its results. It returns false and changes nothing if no sender retains the job,
+// because the results are then all that is left of the job.
 func (in *Inboxes) FailJob(id spool.TrackingID, f spool.Failure) (hasFailed bool, _ error) {
-	r, err := in.roleOfWork()
-	if err != nil {
-		return false, err
+	r, err := in.awaiting(id)
+	if r == nil {
+		return err == nil, err // the job has just ended in another way
+	}
+	var vanishingNode string // whose own outbox is no safe place for a job
+	if r.cfg.IsOfWork {
+		vanishingNode = in.cfg.NodeID
 	}
 	return unlessStalled(&r.monitor, func() (bool, error) {
-		retained, err := r.inbox.Load().CountRetained([]spool.TrackingID{id}, in.cfg.NodeID)
+		retained, err := r.inbox.Load().CountRetained([]spool.TrackingID{id}, vanishingNode)
 		if err != nil || retained == 0 {
 			return false, err
 		}

@@ -152,7 +152,8 @@ func (r *role) runIssues(runs inbox.IncompleteRuns, now time.Time) (all []health
 	}
 	reason := fmt.Sprintf("results are held back until their runs are complete (example input: %s)", runs.Input.Path)
 	remedy := "nothing is needed if the job runs again or was cancelled; the inbox removes these results by " + runs.Until.UTC().Format(time.DateOnly)
-	return append(all, r.subject().Issue("incomplete runs", spool.Waiting(spool.CodeIncompleteRun, reason, remedy)).Affecting(runs.Results, runs.Since))
+	waiting := spool.Waiting(spool.CodeIncompleteRun, reason, remedy)
+	return append(all, r.subject().Issue("incomplete runs", waiting).Affecting(runs.Results, runs.Since))
 }
 
 // obstacleIssue describes the entries of an inbox because of which files were rejected. It explains the first entry for each

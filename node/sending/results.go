@@ -139,7 +139,7 @@ func (rs *Results) check(ctx context.Context, r *role) error {
 			return err
 		}
 	}
-	failErr := rs.fail(failures)
+	_, failErr := rs.fail(failures)
 	rs.count(jobsAtNoInbox(unsent, queues))
 
 	suspects := map[spool.TrackingID]bool{}
@@ -218,7 +218,9 @@ func (rs *Results) placeOf(cluster, collector string) string {
 	return cmp.Or(rs.outboxes.node.Catalog().Name(collector), "cluster "+cluster)
 }
 
-func (rs *Results) fail(failures map[spool.TrackingID]spool.Failure) error {
+// fail fails the jobs that await their results, and returns them.
+func (rs *Results) fail(failures map[spool.TrackingID]spool.Failure) (map[spool.TrackingID]bool, error) {
+	failed := map[spool.TrackingID]bool{}
 	var errs []error
 	for job, failure := range failures {
 		isAwaited, err := rs.jobs.AwaitsResults(job)
@@ -231,12 +233,13 @@ func (rs *Results) fail(failures map[spool.TrackingID]spool.Failure) error {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("record that a job has failed: %w", err))
 		case hasFailed:
+			failed[job] = true
 			rs.log.Warn("a job has failed after its command", "reason", failure.Cause)
 		default: // the outbox raises the alarm
 			rs.kept[job] = true
 		}
 	}
-	return errors.Join(errs...)
+	return failed, errors.Join(errs...)
 }
 
 // dropNeedless drops the results of the suspects that do not await them. It asks again after the scan, because a job may

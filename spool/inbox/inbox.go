@@ -172,7 +172,8 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	withRows := !in.cfg.AcknowledgeProcessed
 	switch {
 	case former != nil && former.phase == stopped:
-		l, old := in.ledger.Load(), former.ledger.Load()
+		l := in.ledger.Load()
+		old := former.ledger.Load()
 		if err := errors.Join(l.importFrom(old, former.publisher.published, withRows), l.importResults(old)); err != nil {
 			return fmt.Errorf("cannot import the record of delivered files from the former inbox directory; restart the node to continue without that record: %w", err)
 		}

@@ -43,7 +43,7 @@ func (in *Inbox) CountRetained(ids []spool.TrackingID, ownNodeID string) (files 
 			return 0, err
 		}
 		isUnsettled := state == rowPrepared || state == rowDelivered
-		isOwn := strings.HasSuffix(r.provenance.Hops, ownNodeID)
+		isOwn := ownNodeID != "" && strings.HasSuffix(r.provenance.Hops, ownNodeID)
 		isRetained[k.trackingID()] = k.kind == keyItem && isUnsettled && !isOwn
 	}
 	for _, id := range ids {

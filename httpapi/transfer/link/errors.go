@@ -92,6 +92,12 @@ const (
 	CodeUnwritable     = "unwritable"      // an entry below the inbox's top keeps the file from being published
 )
 
+// Codes with which an inbox rejects a whole run, in response to its last result.
+const (
+	CodeResultNameTaken = "result-name-taken" // another file has the name of a result
+	CodeRunLost         = "run-lost"          // other results of the run no longer arrive
+)
+
 // Codes for files that a sender retains until they are processed.
 const (
 	// CodeNotAcknowledged means that the collector does not acknowledge processed files: the setting is

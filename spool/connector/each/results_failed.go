@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The node of `bucket-relay work` sends the outputs of its runner, and so learns that an output has failed for good. It
+// The node of a worker sends the outputs of its runner, and so learns that an output has failed for good. It
 // turns the input into a dead letter, and only then removes the input's outputs. In the other order, the runner would
 // take them for delivered.
 

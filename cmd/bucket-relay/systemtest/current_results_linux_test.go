@@ -1,0 +1,132 @@
+package systemtest
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+)
+
+// configureResultsFarm returns a farm whose inbox has the option results.
+func configureResultsFarm(t *testing.T) *farm {
+	t.Helper()
+	f := configureFarm(t)
+	f.results.options = []string{"results: true"}
+	return f
+}
+
+// wantOutput runs a command at the hub, which must succeed and print all texts.
+func (f *farm) wantOutput(command string, texts ...string) {
+	f.t.Helper()
+	printed, err := f.hub.cli(strings.Fields(command)...)
+	for _, text := range texts {
+		if err != nil || !strings.Contains(printed, text) {
+			f.t.Errorf("%s has not printed %q: %v\n%s", command, text, err, printed)
+		}
+	}
+}
+
+func (f *farm) wantResult(name, content string) {
+	f.t.Helper()
+	if got, err := os.ReadFile(filepath.Join(f.results.dir, name)); string(got) != content {
+		f.t.Errorf("%s has %q (%v), want %q", name, got, err, content)
+	}
+}
+
+// checkNameConflict lets two inputs make the result film.out. It needs a worker that runs copyJob.
+func checkNameConflict(f *farm) {
+	f.submit("film.nfo")
+	f.mustRun("wait", "--processed")
+	f.submit("film.mkv")
+	f.wantFailedBatch("result-name-taken", `"film.out" of "film.mkv"`, `a result of "film.nfo"`, "retry the job")
+	f.wantResult("film.out", "film.nfo")
+
+	if err := os.Remove(filepath.Join(f.results.dir, "film.out")); err != nil {
+		f.t.Fatal(err)
+	}
+	f.mustRun("dead", "retry", "--workers", "--all")
+	f.mustRun("wait", "--processed")
+	f.wantResult("film.out", "film.mkv")
+	f.wantOnlyResults("film.out")
+}
+
+func TestResultWithTheNameOfAnotherFailsItsJob(t *testing.T) {
+	t.Parallel()
+	f := configureResultsFarm(t)
+	f.hub.startReady()
+	f.invite()
+	worker := f.startWorker(copyJob...)
+	checkNameConflict(f)
+	worker.stop()
+	f.wantNoTrace()
+}
+
+func TestResultWithTheNameOfAnotherFailsItsJobAtALastingWorker(t *testing.T) {
+	t.Parallel()
+	f := configureResultsFarm(t)
+	jobs, out := f.netInbox("worker", "work", asWorker), f.outbox("outputs", "done")
+	f.hub.inboxes = append(f.hub.inboxes, jobs)
+	f.hub.outboxes = append(f.hub.outboxes, out)
+	f.hub.startReady()
+	args := append([]string{"each", jobs.dir, "--results", out.dir}, copyJob...)
+	startProcess(t, filepath.Join(f.dir, "each.log"), relayBinary(t), nil, args...)
+	checkNameConflict(f)
+	if text, _ := f.hub.cli("dead", "ls"); strings.Contains(text, "film") {
+		t.Errorf("dead letters remain:\n%s", text)
+	}
+}
+
+func TestResendFromAnArchiveReplacesTheResultsOfAChain(t *testing.T) {
+	t.Parallel()
+	f := configureResultsFarm(t)
+	f.jobs.options = append(f.jobs.options, "after: { archive: "+f.mkdir("archive")+" }")
+	f.hub.startReady()
+	f.startPool("second", "done", `cat "$1" "$0/suffix" > "$2.txt"`)
+	f.startPool("work", "second", `for part in $(cat "$0/parts"); do cp "$1" "$2-$part.wav"; done`)
+	convert := func(parts, suffix string, begin func()) {
+		f.writeFile(filepath.Join(f.dir, "parts"), parts)
+		f.writeFile(filepath.Join(f.dir, "suffix"), suffix)
+		begin()
+		f.mustRun("wait", "--processed")
+	}
+	convert("1 2", " draft", func() { f.submit("talk.mov") })
+	f.wantOnlyResults("talk-1.txt", "talk-2.txt")
+	for _, name := range []string{"talk.mov", "talk-2.wav", "talk-2.txt"} {
+		f.wantOutput("trace "+name, "talk-2.txt", "it is a result of talk.mov from hub, by way of talk-2.wav")
+	}
+
+	convert("1", " final", func() { f.wantOutput("resend --all --match *.mov --yes", "1 file queued") })
+	f.wantOnlyResults("talk-1.txt")
+	f.wantResult("talk-1.txt", "talk.mov final")
+}
+
+func TestWaitNamesTheOptionAfterAResultWasRenamed(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t)
+	f.startWorker(copyJob...)
+	f.submit("film.nfo")
+	f.mustRun("wait", "--processed")
+	f.submit("film.mkv")
+	f.wantOutput("wait --processed", "done on hub has renamed 1 result", "film~2.out, a result of film.mkv", "--collect done,results")
+	f.wantOutput("trace film.mkv", "as film~2.out")
+}
+
+// A result of version 0.11.0 states no run.
+func TestReleasedResultsArriveAsInAPlainInbox(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
+		f := configureResultsFarm(t)
+		f.workerBin = rel.binary(t)
+		f.hub.startReady()
+		f.invite()
+		f.startWorker(copyJob...)
+		for _, name := range []string{"film.nfo", "film.mkv"} {
+			f.submit(name)
+			f.mustRun("wait", "--processed")
+		}
+		f.wantOnlyResults("film.out", "film~2.out")
+	})
+}
