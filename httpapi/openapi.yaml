@@ -1297,6 +1297,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Mtime' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-File-Seed' }
+        - { $ref: '#/components/parameters/Relay-Run' }
         - { $ref: '#/components/parameters/Relay-Hops' }
         - { $ref: '#/components/parameters/Relay-Sender' }
         - { $ref: '#/components/parameters/Relay-Settled' }
@@ -1335,6 +1336,7 @@ paths:
         - { $ref: '#/components/parameters/Relay-Mtime' }
         - { $ref: '#/components/parameters/Relay-Cluster' }
         - { $ref: '#/components/parameters/Relay-File-Seed' }
+        - { $ref: '#/components/parameters/Relay-Run' }
         - { $ref: '#/components/parameters/Relay-Hops' }
         - { $ref: '#/components/parameters/Relay-Sender' }
         - { $ref: '#/components/parameters/Relay-Settled' }
@@ -1411,6 +1413,7 @@ components:
     Relay-Cluster: { name: Relay-Cluster, in: header, schema: { type: string }, description: The destination cluster. A collector of another cluster rejects the request }
     Relay-Sender: { name: Relay-Sender, in: header, schema: { type: string }, description: 'The name of the sender, for by_sender and RELAY_SENDER. It counts only from a member, or in a network without a network key.' }
     Relay-File-Seed: { name: Relay-File-Seed, in: header, schema: { type: string }, description: 'The value from which the inbox derives the file id. The output of a worker has 32 lower-case hexadecimal digits, and a file that an operator has moved between workers has its first idempotency key' }
+    Relay-Run: { name: Relay-Run, in: header, schema: { type: string }, description: 'The input, version and run of a result. Only workers send it, and it counts only from a sender that may collect for the pool that it names' }
     Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed through, separated by commas' }
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }

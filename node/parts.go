@@ -123,6 +123,7 @@ func (n *Node) openParts() (err error) {
 		Guard:          n.access.Guard(),
 		Authorize:      n.access.Authorize,
 		Identify:       n.access.Sender,
+		MayCollect:     n.access.MayCollect,
 		Tunnels:        listen,
 		NodeNames:      n.network.Names().PresentNodes,
 		Mounts:         n.mounts,

@@ -189,6 +189,40 @@ func TestConnectionLimitIsRefused(t *testing.T) {
 	})
 }
 
+func TestRunReachesTheInboxOnlyFromAWorkerOfItsPool(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		to := link.Endpoint{Address: serveCollector(t, in, func(c *Collector) {
+			c.cfg.MayCollect = func(_ *http.Request, pool string) bool { return pool == "own" }
+		}).addr}
+		client := newTestClient(t)
+		all := offers(4, 10)
+		origin := spool.NewOrigin(spool.Arrival{Name: "é", Position: spool.Position{Run: 1, Seq: 1}}, "", spool.ID{})
+		wanted := map[string]spool.Run{}
+		for i, pool := range []string{"own", "other", "own", "other"} {
+			run := spool.Run{Origin: origin, Pool: pool, ID: "0123456789abcdef", Results: 2, Name: spool.SumOfName(all[i].Name)}
+			all[i].Run = &run
+			if pool == "own" {
+				wanted[all[i].Name] = run
+			}
+		}
+		for _, o := range all[:2] { // the responses announce compact batches
+			if _, err := client.Put(t.Context(), to, o); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := client.PutBatch(t.Context(), to, all[2:]); err != nil || len(in.arrivals) != len(all) {
+			t.Fatal(in.arrivals, err)
+		}
+		for _, a := range in.arrivals {
+			if run, isWanted := wanted[a.Name]; isWanted != (a.Run != nil) || (isWanted && *a.Run != run) {
+				t.Errorf("%s has the run %v", a.Name, a.Run)
+			}
+		}
+	})
+}
+
 func TestFileIDReachesTheInboxWithEveryKindOfUpload(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

@@ -93,6 +93,8 @@ type CollectorConfig struct {
 	KeyScope func(r *http.Request) string
 	// Identify returns the credentials of an authorized request. Nil means that no sender can authenticate.
 	Identify func(r *http.Request) spool.Sender
+	// MayCollect reports whether the sender of an authorized request may be a worker of a cluster. Nil allows everyone.
+	MayCollect func(r *http.Request, cluster string) bool
 	// OutboxID returns the id under which the inbox records a sender's files; see inbox.Inbox.OutboxID. Nil lets
 	// every sender use every outbox id.
 	OutboxID func(id spool.SpoolID, from spool.Sender, bind bool) (spool.SpoolID, error)
@@ -290,7 +292,7 @@ func (c *Collector) attribute(a *spool.Arrival, s requestSender) {
 // maySpeakFor reports whether a sender may state the runs of a pool. Any other sender could make the inbox remove or drop
 // that pool's results.
 func (c *Collector) maySpeakFor(s requestSender, pool string) bool {
-	if c.cfg.Authorize.Check(s.request, httpapi.RightCollect, pool) == nil {
+	if c.cfg.MayCollect == nil || c.cfg.MayCollect(s.request, pool) {
 		return true
 	}
 	if c.shouldWarn(headerRun) {

@@ -55,7 +55,7 @@ func TestOpenAPIHasTheHeadersOfADelivery(t *testing.T) {
 	t.Parallel()
 	want := []string{
 		headerKey, headerDigest, headerMTime, headerCluster, headerDigestFollows, headerHops, headerSettled, headerTo, headerPossibleDuplicate,
-		headerExecutable, headerIDSeed, headerSender, headerInOrder, headerAfter, headerOffset, headerComplete, headerLength,
+		headerExecutable, headerIDSeed, headerRun, headerSender, headerInOrder, headerAfter, headerOffset, headerComplete, headerLength,
 	}
 	slices.Sort(want)
 	for _, name := range []string{"PUT /{name}", "PATCH /{name}"} {

@@ -63,3 +63,23 @@ func (c *Control) Sender(r *http.Request) spool.Sender {
 	}
 	return spool.Sender{Proof: spool.ProofToken, Token: token.ID, Name: token.NameOf(who.Client), Node: who.Client}
 }
+
+// MayCollect reports whether the sender of an authorized upload may also receive the files of a cluster. Unlike
+// [Control.Authorize], it accepts a certificate, with which a site sends to other sites.
+func (c *Control) MayCollect(r *http.Request, cluster string) bool {
+	if c.guard == nil {
+		return true
+	}
+	who := c.guard.PeerOf(r.TLS)
+	token := peerOf(r.Context()).token
+	switch {
+	case who.Member:
+		return true
+	case token.ID != "":
+		return token.MayCollect(cluster)
+	case who.Client == "":
+		return r.TLS == nil && c.guard.Rules().Plain
+	}
+	table, _ := c.network.Table()
+	return withoutWithdrawn(keyring.GrantedToCollect(r.TLS), table).MayCollect(cluster)
+}

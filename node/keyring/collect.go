@@ -1,6 +1,7 @@
 package keyring
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -52,6 +53,16 @@ func CheckCollector(conn net.Conn, cluster string, recorded func(token string) [
 		return fmt.Errorf("%w: token %s lacks the scope %s%s", ErrScope, token.ID, ScopeCollect, cluster)
 	}
 	return nil
+}
+
+// GrantedToCollect is like [Granted] for the scopes that allow collecting. It does not check the expiry.
+func GrantedToCollect(conn *tls.ConnectionState) Token {
+	cert := conn.PeerCertificates[0]
+	token := Token{ID: tokenOf(cert)}
+	if scopes, listed := strings.CutPrefix(strings.Join(cert.Subject.Organization, " "), collectPrefix); listed {
+		token.Scopes = strings.Fields(scopes)
+	}
+	return token
 }
 
 // PeerToken returns the id of the token of the client node that a connection from [Guard.DialNamed] leads to,

@@ -65,6 +65,8 @@ type Config struct {
 	CheckDirectory func(path string) error
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
 	Identify func(*http.Request) spool.Sender
+	// MayCollect is transfer.CollectorConfig.MayCollect.
+	MayCollect func(r *http.Request, cluster string) bool
 	// OnOtherNetwork, if not nil, is called for an authorized upload that names another network.
 	OnOtherNetwork func(r *http.Request, networkID string)
 	// NodeNames returns the names of the known nodes by id.
@@ -160,6 +162,7 @@ func (in *Inboxes) Open(
 		Tree:           c.Tree,
 		Authorize:      r.recordingContact(in.cfg.Authorize),
 		Identify:       in.senders.recording(in.cfg.Identify),
+		MayCollect:     in.cfg.MayCollect,
 		NameSender:     in.names.of,
 		KeyScope:       keyScope,
 		Logger:         log,

@@ -26,7 +26,7 @@ func (in *Inbox) VisitUnread(visit func(dir disk.Dir, name string)) error {
 }
 
 // CountRetained counts the files that an outbox of another node has sent and not settled, and thus still has. It reads
-// the whole ledger, so pass all ids in one call.
+// the whole ledger, so pass all ids in one call. Without ownNodeID, the outboxes of every node count.
 func (in *Inbox) CountRetained(ids []spool.TrackingID, ownNodeID string) (files int, _ error) {
 	if err := in.enterAvailable(); err != nil {
 		return 0, err

@@ -1,12 +1,17 @@
 package systemtest
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // configureResultsFarm returns a farm whose inbox has the option results.
@@ -111,6 +116,66 @@ func TestWaitNamesTheOptionAfterAResultWasRenamed(t *testing.T) {
 	f.submit("film.mkv")
 	f.wantOutput("wait --processed", "done on hub has renamed 1 result", "film~2.out, a result of film.mkv", "--collect done,results")
 	f.wantOutput("trace film.mkv", "as film~2.out")
+}
+
+// The workers of two pools each send a file whose tag claims a run of the pool "work".
+func TestWorkerCannotSpeakForAnotherPool(t *testing.T) {
+	t.Parallel()
+	f := configureResultsFarm(t)
+	f.hub.startReady()
+	f.startPool("other", "done", "false")
+	f.startPool("work", "done", `cp "$1" "$2.out"`)
+	outboxes, err := filepath.Glob(filepath.Join(f.scratch, "*", "results"))
+	if err != nil || len(outboxes) != 2 {
+		t.Fatal(outboxes, err)
+	}
+	origin := spool.NewOrigin(spool.Arrival{Name: "x", Position: spool.Position{Run: 1, Seq: 1}}, "", spool.ID{})
+	for i, outbox := range outboxes {
+		// Only an inbox that believes the run waits for its other result.
+		run := spool.Run{Origin: origin, Pool: "work", ID: fmt.Sprintf("%016d", i), Results: 2, Name: spool.SumOfName("")}
+		staged := filepath.Join(f.dir, "staged")
+		f.writeFile(staged, "")
+		mustTag(t, staged, spool.RunTag+run.String())
+		if err := os.Rename(staged, filepath.Join(outbox, "claimed")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodetest.Within(t, waitLimit, "one held and one ordinary file", func() (bool, string) {
+		held, _ := filepath.Glob(filepath.Join(f.results.dir, ".relay", "stage", "held.*"))
+		ordinary, _ := filepath.Glob(filepath.Join(f.results.dir, "claimed*"))
+		return len(held) == 1 && len(ordinary) == 1, fmt.Sprint(held, ordinary)
+	})
+}
+
+func mustTag(t *testing.T, path, tag string) {
+	t.Helper()
+	dir, err := disk.Open(filepath.Dir(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := dir.Append(filepath.Base(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(file.SetTag(tag), file.Close(), dir.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Rules that name two clusters keep the results of one run apart.
+func TestResultsThatRulesDivideDoNotWaitForEachOther(t *testing.T) {
+	t.Parallel()
+	f := configureResultsFarm(t)
+	jobs, logs, out := f.netInbox("worker", "work", asWorker), f.netInbox("logs", "logs"), f.outbox("outputs", "done")
+	out.nexthop = "[ { match: 'log$', cluster: logs }, { match: '', cluster: done } ]"
+	f.hub.inboxes = append(f.hub.inboxes, jobs, logs)
+	f.hub.outboxes = append(f.hub.outboxes, out)
+	f.hub.startReady()
+	startProcess(t, filepath.Join(f.dir, "each.log"), relayBinary(t), nil,
+		"each", jobs.dir, "--results", out.dir, "--", "sh", "-c", `cp "$1" "$2.flac"; : > "$2.log"`, "sh", "{}", "{result}")
+	f.submit("song")
+	f.mustRun("wait", "--processed")
+	f.wantOnlyResults("song.flac")
 }
 
 // A result of version 0.11.0 states no run.
