@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -124,4 +126,21 @@ func TestWorkerExitsWhenItsDirectoryIsGone(t *testing.T) {
 		t.Errorf("exit code %d\n%s", code, worker.tail())
 	}
 	f.wantNoTrace()
+}
+
+func TestResultArrivesWithTheTimeOfItsJob(t *testing.T) {
+	t.Parallel()
+	f := newFarm(t)
+	taken := time.Date(2019, 5, 6, 7, 8, 9, 0, time.UTC)
+	staged := filepath.Join(f.dir, "job")
+	f.writeFile(staged, "job")
+	if err := errors.Join(os.Chtimes(staged, taken, taken), os.Rename(staged, filepath.Join(f.jobs.dir, "job"))); err != nil {
+		t.Fatal(err)
+	}
+	worker := f.startWorker(append([]string{"--keep-time"}, copyJob...)...)
+	f.awaitResults("job")
+	worker.stop()
+	if info, err := os.Stat(filepath.Join(f.results.dir, "job.out")); err != nil || !info.ModTime().Equal(taken) {
+		t.Errorf("got %+v, %v", info, err)
+	}
 }

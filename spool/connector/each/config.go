@@ -49,6 +49,8 @@ type Config struct {
 	Share bool
 	// KeepEmpty publishes an empty output if the input was empty too. No other empty output is published.
 	KeepEmpty bool
+	// KeepTime gives each output the modification time of its input.
+	KeepTime bool
 	// Command is the program and its arguments. Each {} is replaced with the path of the file. If
 	// there is no {}, the file is the standard input. With HasResults, {result} is replaced with a path
 	// in the directory of results, and {result-dir} with that directory.
@@ -244,6 +246,9 @@ func (c Config) validateOutput() error {
 	}
 	if c.Share && c.Out == "" {
 		problem("--share has no effect without --out or --results")
+	}
+	if c.KeepTime && c.Out == "" {
+		problem("--keep-time has no effect without --out or --results")
 	}
 	if c.KeepEmpty && (c.Out == "" || c.HasResults) {
 		problem("--keep-empty has no effect without --out")

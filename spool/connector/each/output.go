@@ -48,6 +48,8 @@ type output struct {
 	tagErr     error             // why the output of an untracked input lacks its tag
 	// earlierOutputsAt is a time by which all earlier outputs had been published. It is set only if ordered is.
 	earlierOutputsAt time.Time
+	// keptTime is the modification time that the input had before the command. It is zero without Config.KeepTime.
+	keptTime time.Time
 	// whileInUse repeats an operation for as long as another program, such as a virus scanner, holds the file open.
 	whileInUse     func(func() error) error
 	retryUntilDone func(func() error) bool
@@ -107,6 +109,13 @@ func (r *runner) createOutput(in *input) (*output, error) {
 	} else {
 		out.content = &stream{output: out}
 		out.names = streamNames(stemOf(in.try, in.path))
+	}
+	if r.cfg.KeepTime {
+		st, err := in.dir.Stat(in.name)
+		if err != nil {
+			return nil, errors.Join(err, outbox.Close())
+		}
+		out.keptTime = st.MTime
 	}
 	if err := out.create(); err != nil {
 		return nil, errors.Join(err, outbox.Close())
@@ -231,12 +240,19 @@ func (o *output) renameToWhole() error {
 }
 
 // awaitTurn lets a file get a later change time than the earlier outputs, because an ordered outbox may sort files by
-// that time. It sets the file's modification time.
+// that time. It sets the file's modification time, for which the input's replaces mtime with Config.KeepTime.
 func (o *output) awaitTurn(f disk.File, mtime time.Time) error {
-	if !o.ordered {
-		return nil
+	keepsTime := !o.keptTime.IsZero()
+	if keepsTime {
+		mtime = o.keptTime
 	}
-	return connector.AwaitClockTick(f, mtime, o.earlierOutputsAt)
+	switch {
+	case o.ordered:
+		return connector.AwaitClockTick(f, mtime, o.earlierOutputsAt)
+	case keepsTime:
+		return f.SetTimes(mtime)
+	}
+	return nil
 }
 
 // publish durably moves a complete output into the outbox. The input must already be removed durably. publish may be

@@ -75,7 +75,7 @@ func (r *results) mark(f disk.File, in *input, result string) error {
 	if err := r.output.setTag(f, in, spool.OnwardSeed(in.tag).OfResult(identity), r.targetOf(result)); err != nil {
 		return err
 	}
-	return r.output.awaitTurn(f, f.Opened().MTime)
+	return blameCommand(result, r.output.awaitTurn(f, f.Opened().MTime)) // only the owner of a file may set its times
 }
 
 // sync makes the results and their directories durable.

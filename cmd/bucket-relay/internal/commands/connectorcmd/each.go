@@ -136,6 +136,7 @@ func NewEach() *cobra.Command {
 // registerCommandFlags declares the flags that are the same for each and work.
 func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
 	cmd.Flags().BoolVar(&cfg.Scratch, "scratch", false, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
+	cmd.Flags().BoolVar(&cfg.KeepTime, "keep-time", false, "give each result the modification time of its input")
 }
 
 // dispatchEach validates the command line, and then runs it, checks it or changes its service.

@@ -198,7 +198,7 @@ func (o *workFlags) completeEach(c *cli.Call, command []string) error {
 	o.Each.Subdirectories = true
 	o.Each.SendErrors = true
 	o.Each.HasResults = hasResults && !o.hasStdout
-	for _, name := range []string{"stdout", "empty", "keep-empty"} {
+	for _, name := range []string{"stdout", "empty", "keep-empty", "keep-time"} {
 		if !hasResults && c.Cmd.Flags().Changed(name) {
 			return fmt.Errorf("--%s needs an invitation with --send", name)
 		}
