@@ -316,6 +316,7 @@ func (c *Copier) findVersions(ctx context.Context) (more bool, err error) {
 	}
 	c.backlog.endPass()
 	c.passes.endPass()
+	c.pipeline.signals.endPass(pass.newest)
 	c.history.forgetQuiet(c.ledger.Records())
 	c.ledger.RecordSetUp(c.cfg.scope(), latest(time.Now(), pass.newest))
 	c.dir.forgetFinished()

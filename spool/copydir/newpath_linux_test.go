@@ -138,6 +138,59 @@ func TestCopyOfTheDirectoryRepeatsNoMarkerAndNoEmptyFile(t *testing.T) {
 	})
 }
 
+func TestCopyWithoutTimesRepeatsOnlyTheSignalsOfChangedData(t *testing.T) {
+	run(t, func(r *rig) {
+		r.openOutbox = disk.Open
+		all := []string{"a.csv=1", "a.ready=", "b.csv=1", "b.csv.done=", "same/x=1", "same/DONE=ok", "grown/x=1", "grown/DONE=", "alone/empty="}
+		r.write(all...)
+		r.startWithMarkers(100)
+		r.want(first, all...)
+		r.copyDirectory()
+		time.Sleep(time.Minute)
+		r.write(all...)
+		r.write("b.csv=2", "c.csv=1", "grown/sub/y=1")
+		r.must(r.resolve(r.replaceEntry()))
+		r.start()
+		r.want(first, "b.csv=2", "b.csv.done=", "c.csv=1", "grown/sub/y=1", "grown/DONE=")
+		r.start()
+		r.want(first)
+	})
+}
+
+func TestCopyWithTimesRepeatsARewrittenSignalOfUnchangedData(t *testing.T) {
+	run(t, func(r *rig) {
+		r.openOutbox = disk.Open
+		r.write("a.csv=1", "a.ready=")
+		r.start()
+		r.want(first, "a.csv=1", "a.ready=")
+		r.copyDirectory()
+		time.Sleep(time.Minute)
+		r.write("a.ready=")
+		r.must(r.resolve(r.replaceEntry()))
+		r.start()
+		r.want(first, "a.ready=")
+	})
+}
+
+func TestLaterChangeOfDataRepeatsNoSignalOfACopy(t *testing.T) {
+	run(t, func(r *rig) {
+		r.openOutbox = disk.Open
+		r.useSimulatedTimes()
+		r.write("a.csv=1", "a.ready=")
+		r.start()
+		r.want(first, "a.csv=1", "a.ready=")
+		r.copyDirectory()
+		time.Sleep(time.Minute)
+		r.write("a.csv=1", "a.ready=")
+		r.must(r.resolve(r.replaceEntry()))
+		r.start()
+		time.Sleep(time.Minute)
+		r.write("a.csv=2")
+		r.scan()
+		r.want(first, "a.csv=2")
+	})
+}
+
 func TestCopyOfTheDirectorySendsNoSkippedFile(t *testing.T) {
 	run(t, func(r *rig) {
 		time.Sleep(time.Second / 2) // so that the copies keep their whole seconds

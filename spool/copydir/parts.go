@@ -237,6 +237,7 @@ func (c *Copier) newPipeline() *pipeline {
 		onDue:     c.checkpoints.restart,
 	}
 	p.scanner = &scanner{
+		signals:    p.signals,
 		cfg:        &c.cfg,
 		ledger:     c.ledger,
 		dir:        c.dir,

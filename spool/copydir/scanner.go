@@ -31,6 +31,7 @@ type scanner struct {
 	history    changeHistory
 	backlog    *backlog
 	modes      *modeChanges
+	signals    *copiedSignals
 	onVersion  func(old ledger.Record, next uint64) // is called for each new version
 	onProgress func()
 }
@@ -106,6 +107,7 @@ func (s *scanner) addVersion(f *intake.File, old ledger.Record, seen ledger.Sigh
 	seq := s.ledger.AddVersion(s.doubts.annotate(e, f, old), seen)
 	s.history.recordChange(old, f.Stat.Size)
 	s.onVersion(old, seq)
+	s.signals.repeatFor(f)
 	s.backlog.add(f.Stat.Size, time.Now())
 	if old.Exists() {
 		s.backlog.invalidateAfterPass()
