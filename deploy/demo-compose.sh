@@ -171,6 +171,8 @@ cat <<END
 
   Demo page   http://127.0.0.1:10092/
   Node n1     http://127.0.0.1:10088
+  Node n2     http://127.0.0.1:10188
+  Node n3     http://127.0.0.1:10288
 
   docker stop n2          stop a node; files take another route
   docker start n2         restart it; n2 delivers its remaining files

@@ -39,12 +39,14 @@ services:
     container_name: n2
     hostname: n2
     command: [start, --config, /etc/bucket-relay/node.yaml, --name, n2, --advertise, n2]
+    ports: ["127.0.0.1:10188:10088"]
     volumes: ["n2-data:/data", "n2-spool:/srv"]
   n3:
     <<: *node
     container_name: n3
     hostname: n3
     command: [start, --config, /etc/bucket-relay/node.yaml, --name, n3, --advertise, n3]
+    ports: ["127.0.0.1:10288:10088"]
     volumes: ["n3-data:/data", "n3-spool:/srv"]
 
   sensor:

@@ -24,7 +24,7 @@ import (
 )
 
 // containersVar enables the container test, which uses fixed container names such as n1 and the
-// host ports 10088 and 10092.
+// host ports 10088, 10188, 10288 and 10092.
 const containersVar = "BUCKET_DEMO_CONTAINERS"
 
 // The chart keeps updating while containers are stopped, killed or disconnected. In the end, every
@@ -35,6 +35,18 @@ func TestContainersLoseNothing(t *testing.T) {
 	tier.NoRace(t)
 	c := startContainers(t)
 	nodes := []string{"n1", "n2", "n3"}
+	c.step("each node's admin API on the host", func() {
+		for i, name := range nodes {
+			client, err := httpapi.NewClient(fmt.Sprint("http://127.0.0.1:", 10088+100*i))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer client.Close()
+			if status, err := client.Status(t.Context()); err != nil || status.Name != name {
+				t.Errorf("%s: got %q, %v", name, status.Name, err)
+			}
+		}
+	})
 	c.step("n2 destroyed with its volumes", func() {
 		if _, err := c.run([]string{"../../deploy/demo-compose.sh"}, "destroy", "n2"); err != nil {
 			t.Fatal(err)
