@@ -57,7 +57,7 @@ const (
 type DependentToken struct {
 	ID     string   `json:"id"`
 	Scopes []string `json:"scopes"`
-	Site   string   `json:"site,omitempty"` // the name in an invitation that no listed device uses
+	Site   string   `json:"site,omitempty"` // the name in an invitation that no listed device uses, or that is for workers
 	Key    string   `json:"key,omitempty"`  // id of the network key; omitted if it is unknown
 }
 

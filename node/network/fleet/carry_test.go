@@ -132,3 +132,17 @@ func TestSiteDependsOnTheOldKeyUntilItHasStoredItsNewToken(t *testing.T) {
 	}
 	wantStates(t, u.lockedOutBy(keyring.NewRing(k.old)).Sites, map[string]string{"done": "current"})
 }
+
+func TestInvitationForWorkersIsListedOnceInPlaceOfItsWorkers(t *testing.T) {
+	k := newKeyChange("t1")
+	k.table.Grants = []fsm.Grant{{Token: "t1", Site: "farm", Scopes: []string{"collect:videos", fsm.ScopeWork}, ExpiresMS: 1}}
+	asWorker := func(c *httpapi.SiteContact) { c.Caller.WorkerOf = "farm" }
+	k.poll("a", "farm-a", "t1", asWorker)
+	k.poll("b", "farm-b", "t1", asWorker)
+	k.poll("forged", "farm-forged", "t2", asWorker)
+	got := k.usage().dependents(func(string) bool { return true })
+	wantStates(t, got.Sites, map[string]string{"forged": "unrecorded"})
+	if len(got.Tokens) != 1 || got.Tokens[0].ID != "t1" {
+		t.Errorf("the tokens are %+v", got.Tokens)
+	}
+}

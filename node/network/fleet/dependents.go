@@ -19,7 +19,7 @@ type keyUsage struct {
 	ring    *keyring.Ring
 	table   fsm.Table
 	devices []keyedDevice            // sorted by name
-	tokens  []httpapi.DependentToken // those that no listed device uses
+	tokens  []httpapi.DependentToken // those that no listed device uses, and the invitations for workers
 }
 
 // keyedDevice is a device in a keyUsage.
@@ -48,6 +48,9 @@ func newKeyUsage(ring *keyring.Ring, table fsm.Table, sites []httpapi.Site, entr
 	for _, s := range sites {
 		if byNode[s.NodeID].hasEnded() {
 			continue
+		}
+		if grant, _ := table.Grant(s.Token); grant.IsForWorkers() && grant.Site == s.WorkerOf {
+			continue // each new worker starts from the invitation, so only a new invitation helps
 		}
 		inUse[s.Token] = true
 		hasExpired := s.TokenExpires != nil && now.After(*s.TokenExpires)

@@ -20,6 +20,10 @@ func PrintDependents(c *cli.Call, w io.Writer, all httpapi.KeyDependents) {
 		fmt.Fprintln(w, console.Printable(fmt.Sprintf("  site %s: %s", s.Name, describeDependent(c, s))))
 	}
 	for _, t := range all.Tokens {
+		if inv, isForWorkers := httpapi.WorkInvitationOf(t.Site, t.ID, t.Scopes); isForWorkers {
+			fmt.Fprintln(w, console.Printable(fmt.Sprintf("  invitation %s for workers: %s", inv.Name, describeReplacement(c, inv))))
+			continue
+		}
 		step := "give its holder a new token, and run " + c.Suggest("token", "revoke", t.ID)
 		if t.Site != "" {
 			step = fmt.Sprintf("the invitation of %s, whose device is not listed; wait until it connects, or run %s", t.Site, c.Suggest("token", "revoke", t.ID))
@@ -29,6 +33,15 @@ func PrintDependents(c *cli.Call, w io.Writer, all httpapi.KeyDependents) {
 	if all.TokensError != "" {
 		fmt.Fprintf(w, "  the list of tokens may be incomplete: %s\n", console.Printable(all.TokensError))
 	}
+}
+
+// describeReplacement returns the steps for an invitation for workers, which cannot be carried over.
+func describeReplacement(c *cli.Call, inv httpapi.WorkInvitation) string {
+	invite := []string{"invite", inv.Name, "--work", inv.Pool}
+	if inv.Results != "" {
+		invite = append(invite, "--send", inv.Results)
+	}
+	return fmt.Sprintf("create another with %s, restart the workers with it, and run %s", c.Suggest(invite...), c.Suggest("token", "revoke", inv.TokenID))
 }
 
 // describeDependent returns the state of a site, with the step that only this site needs.
