@@ -107,7 +107,9 @@ func (n *Node) networkHandlers() []admin.Handlers {
 	static := n.cfg.Kind() == config.KindStatic
 	var backlog func(context.Context, string) httpapi.ClusterBacklog
 	if n.cfg.Kind() != config.KindClient { // a site would fetch the spools of all nodes over its link
-		backlog = n.overview.Backlog
+		backlogs := query.NewBacklogs(n.life, n.overview)
+		n.loops.Go(backlogs.Wait)
+		backlog = backlogs.Of
 	}
 	table := tables.New(tables.Config{
 		Network:       n.network,

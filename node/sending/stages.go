@@ -14,6 +14,8 @@ import (
 type stageCount struct {
 	unfinished, failed int
 	behind             int // finished files that an ordered queue still retains
+
+	unsent, held int // the files that no inbox has, and those of them whose queue is paused or outside its send window
 }
 
 // stagesOf returns the jobs of an open outbox by cluster, sorted by name. named has the clusters of its rules, or nil if
@@ -51,6 +53,10 @@ func stagesOf(s Status, named []fsm.ClusterName, table fsm.Table) []httpapi.Stag
 		} else if unrouted > 0 {
 			stage.AtLeast = true
 		}
+		stage.Held = min(c.held, stage.Unfinished)
+		if c.held > 0 && c.held == c.unsent { // the files that are in no queue yet will wait too
+			stage.Held = min(c.held+stage.Unfinished-c.unfinished, stage.Unfinished)
+		}
 		stages = append(stages, stage)
 	}
 	return stages
@@ -69,11 +75,19 @@ func countQueues(queues []delivery.QueueStatus, table fsm.Table) map[fsm.Cluster
 		if q.BlockedBy != "" {
 			unfinished = max(0, unfinished-1) // the account counts that file as failed
 		}
+		held := 0
+		if q.IsHeld {
+			held = q.Depth.Files
+		}
 		c := counts[q.Cluster]
 		if table.Clusters[q.Cluster].Mode == fsm.ModeAll {
+			c.unsent = max(c.unsent, q.Depth.Files)
+			c.held = max(c.held, held)
 			c.unfinished = max(c.unfinished, unfinished)
 			c.failed = max(c.failed, q.Retained.Failed)
 		} else {
+			c.unsent += q.Depth.Files
+			c.held += held
 			c.unfinished += unfinished
 			c.failed += q.Retained.Failed
 		}

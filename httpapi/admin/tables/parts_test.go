@@ -36,7 +36,7 @@ func TestOnlyAReaderOfOneClusterCausesACountOfItsBacklog(t *testing.T) {
 		}
 		resp := apitest.Request(admin.New(admin.Config{Authorize: authorize}, server.Handlers()), tc.method, tc.path, "localhost", nil)
 		body := apitest.MustRead(t, resp)
-		isShown := strings.Contains(body, `"backlog":{"unfinished":0,"failed":0,"partial":false}`)
+		isShown := strings.Contains(body, `"backlog":{"unfinished":0,"failed":0,"available":0,"partial":false}`)
 		if resp.StatusCode != http.StatusOK || isCounted != tc.want || isShown != tc.want {
 			t.Errorf("%+v: status %d, counted %t: %s", tc, resp.StatusCode, isCounted, body)
 		}

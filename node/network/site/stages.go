@@ -31,9 +31,13 @@ func similarStage(reported, next httpapi.Stage) bool {
 	if reported.Cluster != next.Cluster || reported.AtLeast != next.AtLeast {
 		return false
 	}
-	if next.Unfinished == 0 {
-		return reported.Unfinished == 0
+	isReleased := reported.Held > 0 && next.Held == 0 // the pool may have shrunk to nothing meanwhile
+	return !isReleased && similarCount(reported.Unfinished, next.Unfinished) && similarCount(reported.Available(), next.Available())
+}
+
+func similarCount(reported, next int) bool {
+	if next == 0 {
+		return reported == 0
 	}
-	change := max(next.Unfinished-reported.Unfinished, reported.Unfinished-next.Unfinished)
-	return change < max(minJobChange, reported.Unfinished/jobChangeRatio)
+	return max(next-reported, reported-next) < max(minJobChange, reported/jobChangeRatio)
 }

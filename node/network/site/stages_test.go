@@ -50,3 +50,11 @@ func TestReportSumsUpTheJobsOfAllOutboxes(t *testing.T) {
 		t.Errorf("got %+v", report.Jobs.List())
 	}
 }
+
+func TestPauseAndResumptionOfFewJobsAreNews(t *testing.T) {
+	free := httpapi.Stage{Cluster: "a", Unfinished: 2}
+	held := httpapi.Stage{Cluster: "a", Unfinished: 2, Held: 2}
+	if similarStage(free, held) || similarStage(held, free) {
+		t.Error("an autoscaler would not learn of the change")
+	}
+}

@@ -25,6 +25,8 @@ type QueueStatus struct {
 	Late time.Duration
 	// LacksWorker reports that jobs wait at or for a worker that does not respond, or for a pool without one.
 	LacksWorker bool
+	// IsHeld reports that a pause or a closed send window keeps all unsent files back.
+	IsHeld bool
 	// HasDirectory is false until the queue has received its first file.
 	HasDirectory bool
 
@@ -120,6 +122,7 @@ func (u *Uploader) Status() []QueueStatus {
 			Depth:        depth,
 			Condition:    condition,
 			LacksWorker:  isPool && condition.Code == spool.CodeRetrying,
+			IsHeld:       !u.router.pauseOf(uq.cluster, "").OK() || uq.env.awaitsWindow(uq.files),
 			HasDirectory: true,
 			Late:         uq.lateLocked(&u.router, depth.Oldest),
 		})
@@ -184,6 +187,7 @@ func (q *queue) status() QueueStatus {
 		s.HasDirectory = true
 		s.Depth = q.dir.files.Depth()
 		s.Late = q.lateLocked(s.Depth.Oldest)
+		s.IsHeld = !q.pause.OK() || q.env.awaitsWindow(q.dir.files)
 	}
 	if since := q.retention.silentSinceLocked(); !since.IsZero() && q.pause.OK() {
 		s.Late = max(s.Late, q.env.lateSince(since, q.resumedAt))
@@ -200,6 +204,11 @@ func (q *queue) status() QueueStatus {
 		s.NextAttempt = q.schedule.Health().Until
 	}
 	return s
+}
+
+// awaitsWindow reports whether the send window is closed, and a queue has no urgent file that may pass it.
+func (e *environment) awaitsWindow(files *outbox.Queue) bool {
+	return e.period.Load().closed && !files.HasUrgent()
 }
 
 // FileStatus says why a file is still in its queue.
