@@ -118,6 +118,9 @@ type ClusterChange struct {
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
 	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
 	Backlog       *ClusterBacklog    `json:"backlog,omitempty"`                      // ignored
+
+	InvitesWorkers bool `json:"invites_workers,omitempty"` // ignored
+	Partial        bool `json:"partial,omitempty"`         // ignored
 }
 
 // CollectorChange is the body of PUT /v1/clusters/{name}/collectors/{id}. A [ClusterCollector] from

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -204,6 +206,82 @@ func TestPutIgnoresTheBacklogOfACluster(t *testing.T) {
 		wantStatus(t, h, `PUT /v1/clusters/c {"mode":"one","backlog":{"unfinished":3,"failed":1,"partial":true,"gaps":["n2: off"]}}`, 204)
 		if body := wantStatus(t, h, "GET /v1/clusters", 200); strings.Contains(body, "backlog") {
 			t.Errorf("the table is %s", body)
+		}
+	})
+}
+
+// wantFilled fails the test if a value has an empty field, so that a new field must join the round trip.
+func wantFilled(t *testing.T, path string, v reflect.Value) {
+	t.Helper()
+	switch {
+	case v.IsZero():
+		t.Errorf("%s is empty", path)
+	case v.Kind() == reflect.Pointer:
+		wantFilled(t, path, v.Elem())
+	case v.Kind() == reflect.Slice:
+		wantFilled(t, path, v.Index(0))
+	case v.Kind() == reflect.Struct:
+		for field, value := range v.Fields() {
+			if field.IsExported() {
+				wantFilled(t, path+"."+field.Name, value)
+			}
+		}
+	}
+}
+
+func TestEveryPutAcceptsEveryFieldOfItsGet(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		collector := httpapi.ClusterCollector{
+			ID:          "i",
+			Node:        "n9",
+			NodeName:    "van",
+			Address:     "127.0.0.1",
+			Port:        2,
+			State:       fsm.StateActive,
+			Alive:       true,
+			External:    true,
+			AbsentSince: time.Now(),
+		}
+		documents := map[string]any{
+			"/v1/clusters/{name}/collectors/{id}": httpapi.NamedCollector{ClusterCollector: collector, Cluster: "c", CollectorName: "c on van"},
+			"/v1/clusters/{name}": httpapi.ClusterWithBacklog{
+				Cluster: httpapi.Cluster{
+					Mode:           fsm.ModeKey,
+					Key:            "(.)",
+					FailoverAfter:  "45s",
+					Collectors:     []httpapi.ClusterCollector{collector},
+					Partial:        true,
+					InvitesWorkers: true,
+				},
+				Backlog: &httpapi.ClusterBacklog{Unfinished: 2, Failed: 1, Available: 1, Partial: true, Gaps: []string{"n2: off"}},
+			},
+		}
+		h := mustOpenAlone(t).confirming()
+		wantStatus(t, h, `PUT /v1/clusters/c/collectors/i {"node":"n9","address":"127.0.0.1","port":2,"external":true}`, 200)
+		var patterns []string
+		for _, route := range admin.Routes() {
+			patterns = append(patterns, route.Pattern())
+		}
+		for _, pattern := range patterns {
+			path, isPut := strings.CutPrefix(pattern, "PUT ")
+			if !isPut || !slices.Contains(patterns, "GET "+path) || path == "/v1/snapshot" { // a snapshot is no JSON document
+				continue
+			}
+			document, found := documents[path]
+			if !found {
+				t.Fatalf("%s has no document in this test", pattern)
+			}
+			delete(documents, path)
+			wantFilled(t, path, reflect.ValueOf(document))
+			body, err := json.Marshal(document)
+			resp := apitest.RequestWithBody(h, "PUT", strings.NewReplacer("{name}", "c", "{id}", "i").Replace(path), string(body), nil)
+			if text := apitest.MustRead(t, resp); err != nil || resp.StatusCode >= 300 {
+				t.Errorf("%s: %v, status %d: %s", pattern, err, resp.StatusCode, text)
+			}
+		}
+		if len(documents) > 0 {
+			t.Errorf("there is no route for %v", documents)
 		}
 	})
 }
