@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 )
 
 // InvitationRequest is the body of POST /v1/invitations.
@@ -14,12 +15,18 @@ type InvitationRequest struct {
 	Name    string   `json:"name"`              // of the new site; no site or member may have it
 	Send    []string `json:"send,omitempty"`    // clusters that get an outbox
 	Collect []string `json:"collect,omitempty"` // clusters that get an inbox
+	// Work invites any number of workers that take their jobs from this cluster, which is created if needed. Send may
+	// name one cluster for their results. Work excludes Collect, Replace and all options.
+	Work string `json:"work,omitempty"`
+	// Valid is the time after which the invitation and its token end. Without it, a site's token renews itself, and an
+	// invitation for workers ends after 365 days.
+	Valid string `json:"valid,omitempty" example:"720h"`
 	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters in Collect to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options map[string][]string `json:"options,omitempty"`
 	// Servers has the addresses at which the site reaches members: host, host:port or https URL. The default
-	// is the advertised addresses of two members.
+	// is the advertised addresses of two members, or of all voters for workers.
 	Servers []string `json:"servers,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"` // check the request without creating a token
 	// Replace invites the next device of the existing site Name, with its current rights, and revokes its other tokens.
@@ -28,19 +35,21 @@ type InvitationRequest struct {
 
 // SiteInvitation is the response to POST /v1/invitations.
 type SiteInvitation struct {
-	// Invitation is the secret text for 'bucket-relay join'. It cannot be retrieved later. A dry run omits it.
+	// Invitation is the secret text for 'bucket-relay join' or 'bucket-relay work'. It cannot be retrieved later.
+	// A dry run omits it.
 	Invitation string   `json:"invitation,omitempty"`
 	TokenID    string   `json:"token_id,omitempty"`
 	Servers    []string `json:"servers"`            // https URLs
 	Warnings   []string `json:"warnings,omitempty"` // what may keep the site from working
+	// Expires is when the invitation ends. It is omitted if its token renews itself, and by a dry run.
+	Expires time.Time `json:"expires,omitzero"`
 	// Structures has the structure of the warnings.
 	Structures Structures `json:"structures,omitempty"`
 	// Replaces describes the device that a request with Replace locks out.
 	Replaces *RevokedSite `json:"replaces,omitempty"`
 }
 
-// InviteSite creates the invitation for a new site, with a token that renews itself. It returns ErrConflict
-// if the name is in use.
+// InviteSite creates the invitation for a new site or for workers. It returns ErrConflict if the name is in use.
 func (c *Client) InviteSite(ctx context.Context, r InvitationRequest) (SiteInvitation, error) {
 	return post[SiteInvitation](ctx, c, "/v1/invitations", r)
 }

@@ -106,6 +106,8 @@ type NetworkNumbers struct {
 	Members map[string]int // nodes by state: alive, suspect, failed, left
 	Sites   []Site
 	Voters  int
+	// Invitations has the expiry of each pool's last invitation for workers.
+	Invitations map[string]time.Time
 	// FailureTolerance is how many more voters may fail. Only the leader knows it; on other nodes
 	// it is negative.
 	FailureTolerance int

@@ -1005,7 +1005,7 @@ paths:
       operationId: inviteSite
       tags: [tokens]
       x-right: operate
-      summary: Create the invitation for a new site or device
+      summary: Create the invitation for a new site or device, or for workers
       requestBody:
         required: true
         content: { application/json: { schema: { $ref: '#/components/schemas/InvitationRequest' } } }
@@ -1546,7 +1546,7 @@ components:
         out_bytes: { type: integer, format: int64, description: 'The content that left the outboxes, before compression. It includes parts of files.' }
         in_bytes: { type: integer, format: int64, description: 'The content that the inboxes stored. It includes parts of files.' }
     AddressRecord:
-      description: 'The setting site_addresses of one member, as the members share and store it.'
+      description: 'The setting site_addresses of one member, as the members share and store it. A record whose `node_id` is `invitation:` and the id of a token has the servers of that invitation for workers instead.'
       type: object
       required: [node_id, at]
       properties:
@@ -1658,6 +1658,7 @@ components:
       properties:
         unfinished: { type: integer, description: 'files that are unsent, wait at an inbox or are running' }
         failed: { type: integer, description: 'files that are dead letters at their consumers; they are not unfinished' }
+        available: { type: integer, description: 'Counts the unfinished jobs that workers have or can get now. It omits the jobs of silent senders, and those that wait for the end of a pause or for a send window. Version 0.11.0 omits it.' }
         partial: { type: boolean, description: 'Set if the figure of a sender is missing, incomplete or outdated.' }
         gaps: { type: array, items: { type: string }, description: 'Names up to 20 of those senders, each with the reason. The texts are for people.' }
     ClusterChange:
@@ -1669,6 +1670,8 @@ components:
         failover_after: { type: string, example: '30s', description: 'a duration of at most 7 days, or `never`' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'read-only; if present, it must match the table' }
         backlog: { $ref: '#/components/schemas/ClusterBacklog' }
+        invites_workers: { type: boolean, description: 'ignored' }
+        partial: { type: boolean, description: 'ignored' }
     ClusterCollector:
       description: 'One collector of a cluster.'
       type: object
@@ -1878,7 +1881,7 @@ components:
       properties:
         id: { type: string }
         scopes: { type: array, items: { type: string } }
-        site: { type: string, description: 'the name in an invitation that no listed device uses' }
+        site: { type: string, description: 'the name in an invitation that no listed device uses, or that is for workers' }
         key: { type: string, description: 'id of the network key; omitted if it is unknown' }
     Difference:
       description: 'A file that an inbox does not have as it is in the copied directory.'
@@ -2117,9 +2120,11 @@ components:
         name: { type: string, description: 'of the new site; no site or member may have it' }
         send: { type: array, items: { type: string }, description: 'clusters that get an outbox' }
         collect: { type: array, items: { type: string }, description: 'clusters that get an inbox' }
+        work: { type: string, description: 'Invites any number of workers that take their jobs from this cluster, which is created if needed. Send may name one cluster for their results. Work excludes `collect`, `replace` and all options.' }
+        valid: { type: string, example: '720h', description: 'The time after which the invitation and its token end. Without it, a site''s token renews itself, and an invitation for workers ends after 365 days.' }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed, replace, results or worker.' }
-        servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members.' }
+        servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members, or of all voters for workers.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
         replace: { type: boolean, description: 'Invites the next device of the existing site `name`, with its current rights, and revokes its other tokens.' }
     Jobs:
@@ -2798,10 +2803,11 @@ components:
       type: object
       required: [servers]
       properties:
-        invitation: { type: string, description: 'The secret text for ''bucket-relay join''. It cannot be retrieved later. A dry run omits it.' }
+        invitation: { type: string, description: 'The secret text for ''bucket-relay join'' or ''bucket-relay work''. It cannot be retrieved later. A dry run omits it.' }
         token_id: { type: string }
         servers: { type: array, items: { type: string }, description: 'https URLs' }
         warnings: { type: array, items: { type: string }, description: 'what may keep the site from working' }
+        expires: { type: string, format: date-time, description: 'When the invitation ends. It is omitted if its token renews itself, and by a dry run.' }
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the warnings.' }
         replaces: { $ref: '#/components/schemas/RevokedSite' }
     SiteList:
@@ -2987,6 +2993,7 @@ components:
         unfinished: { type: object, additionalProperties: { type: integer }, description: 'by cluster; it has all clusters of the site' }
         failed: { type: object, additionalProperties: { type: integer }, description: 'by cluster' }
         at_least: { type: array, items: { type: string }, description: 'the clusters whose files are not all counted or routed yet' }
+        held: { type: string, description: 'Has the held files by cluster, as a URL query such as a=2&b=3. That takes one JSON entry for all clusters.' }
     SitesChanged:
       description: 'The response to POST /v1/sites/rights.'
       type: object
@@ -3057,6 +3064,7 @@ components:
         unfinished: { type: integer, description: 'Counts the files that are unsent, wait at an inbox or are running. It excludes failed files, because further workers would not finish them. An inbox that reports no outcomes finishes a file with its receipt.' }
         failed: { type: integer, description: 'files that are dead letters at their consumers' }
         at_least: { type: boolean, description: 'the sender has files that it has not counted or routed yet' }
+        held: { type: integer, description: 'How many of the unfinished files stay unsent because of a pause or a closed send window. Version 0.11.0 omits it.' }
     Status:
       description: 'The response to GET /v1/status: the node''s identity and state. Fields that do not apply to its kind of network are empty.'
       type: object
@@ -3270,6 +3278,7 @@ components:
         renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
+        servers: { type: array, items: { type: string }, description: 'Has the https URLs in an invitation for workers. The members warn when too few of them are left.' }
     TokenRights:
       description: 'What a site''s token states. A member has verified its signature.'
       type: object

@@ -32,7 +32,8 @@ func (m MemberAddresses) Equal(other MemberAddresses) bool {
 	return m.Name == other.Name && slices.Equal(m.URLs, other.URLs)
 }
 
-// AddressRecord is the setting site_addresses of one member, as the members share and store it.
+// AddressRecord is the setting site_addresses of one member, as the members share and store it. A record whose
+// NodeID is `invitation:` and the id of a token has the servers of that invitation for workers instead.
 type AddressRecord struct {
 	NodeID string    `json:"node_id"`
 	URLs   []string  `json:"urls,omitempty"` // omitted if the member has removed the setting

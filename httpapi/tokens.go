@@ -25,6 +25,9 @@ type TokenRequest struct {
 	// Options maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options        map[string][]string `json:"options,omitempty"`
 	Subdirectories bool                `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
+
+	// Servers has the https URLs in an invitation for workers. The members warn when too few of them are left.
+	Servers []string `json:"servers,omitempty"`
 }
 
 // Token is the record of a token.

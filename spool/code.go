@@ -59,7 +59,8 @@ const (
 // The codes of problems that never stop work.
 const (
 	CodeUnavailable Code = "unavailable"  // collectors of a cluster are unreachable, or none accepts files
-	CodeTokenExpiry Code = "token-expiry" // a site's token expires soon and does not renew itself
+	CodeTokenExpiry Code = "token-expiry" // a site's token or a pool's invitation expires soon and does not renew itself
+	CodeInvitation  Code = "invitation"   // an invitation for workers names too few of the members
 	CodeHistory     Code = "history"      // the file history loses events
 	CodeDependent   Code = "dependent"    // sites depend on one member
 	CodeVoters      Code = "voters"       // the number of voters is even
@@ -83,6 +84,7 @@ var policies = map[Code]Policy{
 	CodeCopy:        {Waiting: SeverityWarning},
 	CodeRetained:    {Waiting: SeverityWarning},
 	CodeTokenExpiry: {Waiting: SeverityWarning},
+	CodeInvitation:  {Waiting: SeverityWarning},
 	CodeMissed:      {Waiting: SeverityWarning},
 	CodeHistory:     {Waiting: SeverityWarning},
 

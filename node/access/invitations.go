@@ -1,6 +1,8 @@
 package access
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -16,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// invitedLifetime is the lifetime of each token of an invited site.
+// invitedLifetime is the lifetime of each token of an invited site, and of an invitation for workers.
 const invitedLifetime = "8760h"
 
 // Inviter is the network that a site is invited to.
@@ -25,9 +27,10 @@ type Inviter interface {
 	Table() (fsm.Table, <-chan struct{})
 	Sites() []httpapi.Site
 	Members() (httpapi.Members, error)
+	PutCluster(ctx context.Context, name string, spec httpapi.ClusterSpec) error
 }
 
-// Invitations creates invitations for new sites, for callers that cannot run `bucket-relay invite`.
+// Invitations creates invitations for new sites and for workers, for callers that cannot run `bucket-relay invite`.
 type Invitations struct {
 	Tokens  Tokens
 	Network Inviter
@@ -61,7 +64,7 @@ func (in Invitations) Handlers() admin.Handlers {
 		}
 		if !req.DryRun {
 			r.ChangeLog().Info("site invited", "site", req.Name, "token", made.TokenID,
-				"send", req.Send, "collect", req.Collect, "by", peerOf(r.Context()).caller)
+				"send", req.Send, "collect", req.Collect, "work", req.Work, "by", peerOf(r.Context()).caller)
 		}
 		return admin.WriteJSON(w, made)
 	}}
@@ -70,6 +73,9 @@ func (in Invitations) Handlers() admin.Handlers {
 func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
 	if _, err := in.Tokens.Ring(); err != nil {
 		return out, err
+	}
+	if req.Work != "" {
+		return in.inviteWorkers(r, req)
 	}
 	if req.Replace {
 		return in.inviteReplacement(r, req)
@@ -94,21 +100,25 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		return out, err
 	}
 	out.Warnings = in.warnings(req, out.Servers)
-	if req.DryRun {
-		return out, nil
-	}
-	token, err := in.Tokens.NewToken(r.Context(), httpapi.TokenRequest{
+	tokenReq := httpapi.TokenRequest{
 		Scopes:      scopes,
-		Valid:       invitedLifetime,
+		Valid:       cmp.Or(req.Valid, invitedLifetime),
 		Site:        req.Name,
-		Renew:       true,
+		Renew:       req.Valid == "",
 		Options:     req.Options,
 		SendOptions: req.SendOptions,
-	})
+	}
+	if req.DryRun {
+		return out, in.Tokens.CheckRequest(tokenReq)
+	}
+	token, err := in.Tokens.NewToken(r.Context(), tokenReq)
 	if err != nil {
 		return out, err
 	}
 	if !token.Renews {
+		out.Expires = token.Expires
+	}
+	if tokenReq.Renew && !token.Renews {
 		renew := message.RunOnMember("sites set", message.Site(req.Name)).With("--renew")
 		out.Warnings = append(out.Warnings, out.Structures.Add(message.Format("a member is too old to renew tokens; after its upgrade, run %s", renew)))
 		out.Structures = out.Structures.Render(r.Renderer(), out.Warnings)
@@ -160,8 +170,8 @@ func invitedScopes(req httpapi.InvitationRequest) (scopes []string, _ error) {
 
 // checkUnused rejects the name of a site, an invitation or a member, whose files the new site could otherwise forge or receive.
 func (in Invitations) checkUnused(name string, members []httpapi.Member) error {
-	if i := slices.IndexFunc(members, func(m httpapi.Member) bool { return strings.EqualFold(m.Name, name) }); i >= 0 {
-		return httpapi.Problemf(httpapi.ErrConflict, "a member is already named %s; choose another name", members[i].Name)
+	if err := checkNoMember(name, members); err != nil {
+		return err
 	}
 	sites := in.Network.Sites()
 	if i := slices.IndexFunc(sites, func(s httpapi.Site) bool { return strings.EqualFold(s.Name, name) }); i >= 0 {
@@ -173,11 +183,21 @@ func (in Invitations) checkUnused(name string, members []httpapi.Member) error {
 	return nil
 }
 
+func checkNoMember(name string, members []httpapi.Member) error {
+	if i := slices.IndexFunc(members, func(m httpapi.Member) bool { return strings.EqualFold(m.Name, name) }); i >= 0 {
+		return httpapi.Problemf(httpapi.ErrConflict, "a member is already named %s; choose another name", members[i].Name)
+	}
+	return nil
+}
+
 // servers returns the URLs through which the site joins.
 func (in Invitations) servers(req httpapi.InvitationRequest, members []httpapi.Member) (urls []string, _ error) {
 	alive := slices.DeleteFunc(slices.Clone(members), func(m httpapi.Member) bool { return m.State != "alive" || m.Raft == "" })
 	if len(alive) == 0 || in.Network.ID() == "" {
 		return nil, httpapi.Problemf(httpapi.ErrUnavailable, "this node has no network yet; try again when it is ready")
+	}
+	if len(req.Servers) == 0 && req.Work != "" {
+		return httpapi.ChooseWorkerServers(members), nil
 	}
 	if len(req.Servers) == 0 {
 		return httpapi.ChooseSiteServers(alive, req.Name), nil

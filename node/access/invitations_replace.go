@@ -24,7 +24,7 @@ func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.Invitation
 	if err != nil {
 		return out, err
 	}
-	done, err := in.ReplaceSite(r, req.Name, httpapi.SiteReplacement{DryRun: req.DryRun})
+	done, err := in.ReplaceSite(r, req.Name, httpapi.SiteReplacement{Valid: req.Valid, DryRun: req.DryRun})
 	if err != nil {
 		return out, err
 	}
@@ -46,6 +46,9 @@ func (in Invitations) inviteReplacement(r *admin.Request, req httpapi.Invitation
 	raw, _ := json.Marshal(inv) // strings always encode
 	out.Invitation = keyring.InvitationText(config.InvitationVersion(done.Request.Scopes, inv.Options), raw)
 	out.TokenID = done.Token.ID
+	if !done.Token.Renews {
+		out.Expires = done.Token.Expires
+	}
 	return out, nil
 }
 

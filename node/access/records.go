@@ -28,6 +28,8 @@ type Member interface {
 
 	// Members lists the members with the ids of their network keys.
 	Members() httpapi.Members
+	// RecordInvitedServers tells all members which servers an invitation for workers names. It does not wait for them.
+	RecordInvitedServers(token string, servers []string)
 }
 
 // Records reads and changes the records of tokens and the grants of sites in the replicated state. Only a member has

@@ -128,6 +128,9 @@ func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.T
 		out.Site = req.Site
 		out.Renews = req.Renew
 	}
+	if len(req.Servers) > 0 {
+		rs.member.RecordInvitedServers(token.ID, req.Servers)
+	}
 	out.Text = text
 	return out, nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -133,6 +134,26 @@ func (n *Network) Reach() *httpapi.SiteReach {
 		return &httpapi.SiteReach{OptedOut: true, Working: n.cfg.Network.Servers}
 	}
 	return n.roster.Reach()
+}
+
+// RecordInvitedServers implements access.Member. It records nothing if a server is no known address of a member, because
+// that server may lead to any number of members.
+func (m *Member) RecordInvitedServers(token string, servers []string) {
+	members := m.Members().Members
+	for _, server := range servers {
+		if !slices.ContainsFunc(members, func(one httpapi.Member) bool { return one.HasURL(server) }) {
+			return
+		}
+	}
+	m.addresses.SetInvited(token, servers)
+}
+
+// InvitedServers returns the servers of an invitation for workers, or nil if they are unknown.
+func (n *Network) InvitedServers(token string) []string {
+	if n.addresses == nil {
+		return nil
+	}
+	return n.addresses.Invited(token)
 }
 
 // ReloadAddresses applies a member's site_addresses, or a site's choice to learn them.

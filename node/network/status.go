@@ -221,6 +221,11 @@ func (n *Network) NetworkNumbers() (httpapi.NetworkNumbers, bool) {
 		Applied:          m.peer.FSM().View().Applied,
 		Committed:        st.Commit,
 	}
+	table, _ := m.tables.get()
+	out.Invitations = map[string]time.Time{}
+	for _, pool := range httpapi.InvitedPools(table) {
+		out.Invitations[pool.Name] = pool.Last().Expires
+	}
 	for _, one := range m.Members().Members {
 		out.Members[one.State]++
 		if nodeHealth(one).Voter {

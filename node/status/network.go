@@ -28,6 +28,7 @@ type Network interface {
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
 	Sites() []httpapi.Site
+	InvitedServers(token string) []string
 }
 
 // Collectors reports on the node's own collectors. See [network.Collectors].

@@ -201,7 +201,7 @@ func (r *Reporter) read(now roles) Snapshot {
 	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites),
 		r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
 	if !r.cfg.IsClient {
-		issues = append(issues, r.tableIssues(now.outboxes)...)
+		issues = slices.Concat(issues, r.tableIssues(now.outboxes), r.invitationIssues(now.outboxes, sites))
 	}
 	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }

@@ -21,7 +21,6 @@ func SiteCauses(site httpapi.Site) (stuck, silent string) {
 // siteIssues returns the condition of each site that is not ok, the tokens that need an operator, and the sites that
 // depend on one member. They are in a member's list, but not in its own status.
 func siteIssues(sites []httpapi.Site) (issues []health.Issue) {
-	hasExpiry := map[string]bool{} // by the id of a token that workers share
 	for _, site := range sites {
 		subject := health.Subject{Kind: health.KindSite, Name: site.Name}
 		if c := site.Condition(); !c.OK() {
@@ -32,16 +31,9 @@ func siteIssues(sites []httpapi.Site) (issues []health.Issue) {
 			}
 			issues = append(issues, withUnfinished(issue, site))
 		}
-		if !site.NeedsNewToken(time.Now()) || site.IsLockedOut() || hasExpiry[site.Token] {
-			continue
+		if site.NeedsNewToken(time.Now()) && !site.IsLockedOut() && site.WorkerOf == "" { // see invitationIssues
+			issues = append(issues, health.Issue{Subject: subject, Condition: expiryCondition(site), Cause: "token of site " + site.NodeID})
 		}
-		cause := "token of site " + site.NodeID
-		if site.WorkerOf != "" {
-			hasExpiry[site.Token] = true
-			subject.Name = site.WorkerOf
-			cause = "token of workers " + site.Token
-		}
-		issues = append(issues, health.Issue{Subject: subject, Condition: expiryCondition(site), Cause: cause})
 	}
 	return append(issues, dependentIssues(sites)...)
 }
@@ -71,9 +63,7 @@ func siteCause(site httpapi.Site) string {
 
 func expiryCondition(site httpapi.Site) spool.Condition {
 	remedy := message.Of("give the site a new token before the current one expires")
-	if site.WorkerOf != "" {
-		remedy = message.Format("create another invitation with %s, and restart the workers with it", message.RunOnMember("invite").With("--work").Mention())
-	} else if site.Verified {
+	if site.Verified {
 		remedy = message.Format("run %s", message.RunOnMember("sites set", message.Site(site.Name)).With("--renew"))
 	}
 	return spool.Waiting(spool.CodeTokenExpiry,

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,15 +19,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// Addresses holds the setting site_addresses of all members. A member that has never set it has no record. Safe for
-// concurrent use.
+// Addresses holds the setting site_addresses of all members. A member that has never set it has no record. It also
+// holds the servers that the latest invitations for workers name. Safe for concurrent use.
 type Addresses struct {
 	self, path string
 	log        *slog.Logger
 
 	mu      sync.Mutex
 	own     []string
-	records map[string]httpapi.AddressRecord // by node id
+	records map[string]httpapi.AddressRecord // by node id, or by invitationPrefix and token id
 	changed chan struct{}                    // closed and replaced at each change
 }
 
@@ -37,6 +38,13 @@ type addressFile struct {
 }
 
 const addressFileVersion = 1
+
+const (
+	// invitationPrefix marks the record of an invitation. An older member stores and shares it like that of an unknown node.
+	invitationPrefix = "invitation:"
+	// maxInvitationRecords limits those records. The oldest one is dropped, and its invitation then causes no warning.
+	maxInvitationRecords = 256
+)
 
 // OpenAddresses returns the records in the file at path. self is the member's node id, and own has its URLs.
 func OpenAddresses(path, self string, own []string, log *slog.Logger) *Addresses {
@@ -82,18 +90,28 @@ func (a *Addresses) Of(node string) []string {
 	return a.records[node].URLs
 }
 
+// SetInvited records the servers of an invitation for workers.
+func (a *Addresses) SetInvited(token string, urls []string) {
+	a.merge([]httpapi.AddressRecord{{NodeID: invitationPrefix + token, URLs: urls, At: time.Now().UTC()}})
+}
+
+// Invited returns the servers of an invitation for workers, or nil if they are unknown. The caller must not modify them.
+func (a *Addresses) Invited(token string) []string { return a.Of(invitationPrefix + token) }
+
 // merge keeps the later record of each member. It supersedes a wrong record of this member, so a clock that was set back
 // or a lost file does not matter.
 func (a *Addresses) merge(records []httpapi.AddressRecord) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	changed := false
+	var merged []string
 	for _, r := range records {
 		if r.At.After(a.records[r.NodeID].At) {
 			a.records[r.NodeID] = r
-			changed = true
+			merged = append(merged, r.NodeID)
 		}
 	}
+	a.dropOldInvitationsLocked()
+	changed := slices.ContainsFunc(merged, func(id string) bool { return !a.records[id].At.IsZero() })
 	if old := a.records[a.self]; !slices.Equal(old.URLs, a.own) {
 		a.records[a.self] = httpapi.AddressRecord{NodeID: a.self, URLs: a.own, At: laterThan(time.Now().UTC(), old.At)}
 		changed = true
@@ -101,6 +119,14 @@ func (a *Addresses) merge(records []httpapi.AddressRecord) {
 	if changed {
 		close(a.changed)
 		a.changed = make(chan struct{})
+	}
+}
+
+func (a *Addresses) dropOldInvitationsLocked() {
+	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(a.records)), func(id string) bool { return !strings.HasPrefix(id, invitationPrefix) })
+	slices.SortStableFunc(ids, func(x, y string) int { return a.records[x].At.Compare(a.records[y].At) })
+	for _, id := range ids[:max(0, len(ids)-maxInvitationRecords)] {
+		delete(a.records, id)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -76,4 +77,26 @@ func TestOnlyANewAddressOfASiteIsSavedAtOnce(t *testing.T) {
 	if learned, switched := isUrgent("A", "B"), isUrgent("B", "A"); !learned || switched {
 		t.Errorf("saved after a new address: %t; after a switch: %t", learned, switched)
 	}
+}
+
+func TestOnlyTheLatestInvitationsKeepTheirServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := OpenAddresses(filepath.Join(t.TempDir(), "a"), "a", []string{"https://a"}, slog.New(slog.DiscardHandler))
+		a.SetInvited("first", []string{"https://a"})
+		old, _ := a.all()
+		for i := range maxInvitationRecords {
+			time.Sleep(time.Second)
+			a.SetInvited(strconv.Itoa(i), []string{"https://a"})
+		}
+		_, changed := a.all()
+		a.merge(old) // as from an older member, which drops nothing
+		select {
+		case <-changed:
+			t.Error("a dropped record would be shared again")
+		default:
+		}
+		if a.Invited("first") != nil || a.Invited("0") == nil || a.Of("a") == nil {
+			t.Errorf("got %v, %v and %v", a.Invited("first"), a.Invited("0"), a.Of("a"))
+		}
+	})
 }

@@ -48,8 +48,11 @@ addresses, for a site that cannot resolve the name.
 
 With --work, the invitation is for 'bucket-relay work'. Any number of workers use
 it at once, to take jobs from that cluster and to send results to the one of
---send. The command creates the pool if needed. The invitation ends after
---expires, and 'bucket-relay sites revoke NAME' ends all its workers.
+--send. The command creates the pool if needed. The invitation names all voters
+and ends after --expires. The members warn 14 days before that, and when too few
+of the named members are left. Then run the command again, and restart the
+workers with the new invitation. 'bucket-relay sites revoke NAME' ends all
+workers of that name.
 
 With --replace, the invitation is for the next device of an existing site, even a
 revoked one. It has the site's current rights and options, and those that --send

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
@@ -32,14 +33,22 @@ func (o *inviteFlags) inviteWorkers(ctx context.Context, c *cli.Call, valid time
 	if err := c.ProtectOutput(); err != nil {
 		return err
 	}
-	chooseSiteServers(c, &inv, members)
-	token, err := c.Node.NewToken(ctx, httpapi.TokenRequest{
+	if err := chooseWorkerServers(ctx, c, &inv, members); err != nil {
+		return err
+	}
+	req := httpapi.TokenRequest{
 		Scopes:         append(setup.ClusterScopes(inv.Send, inv.Collect), keyring.ScopeWork),
 		Valid:          valid.String(),
 		Site:           inv.Name,
 		Options:        inv.Options,
 		Subdirectories: true,
-	})
+		Servers:        inv.Servers,
+	}
+	token, err := c.Node.NewToken(ctx, req)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // releases up to 0.11.0 do not record the servers
+		req.Servers = nil
+		token, err = c.Node.NewToken(ctx, req)
+	}
 	if err != nil {
 		return explainOlderMember(ctx, c, err)
 	}
@@ -47,6 +56,7 @@ func (o *inviteFlags) inviteWorkers(ctx context.Context, c *cli.Call, valid time
 		return err
 	}
 	inv.Token = token.Text
+	adviseOnResults(ctx, c, inv)
 	describeWorkInvitation(c, inv, token)
 	return cli.Show(
 		c,
@@ -78,6 +88,21 @@ func (o *inviteFlags) workInvitation(name string) (inv setup.Invitation, err err
 		return inv, err
 	}
 	return inv, inv.CheckNames()
+}
+
+// chooseWorkerServers sets the invitation's servers, unless --server has named them.
+func chooseWorkerServers(ctx context.Context, c *cli.Call, inv *setup.Invitation, alive []httpapi.Member) error {
+	if len(inv.Servers) > 0 {
+		return nil
+	}
+	all, err := c.Node.Members(ctx)
+	if err != nil {
+		return err
+	}
+	inv.Servers = httpapi.ChooseWorkerServers(all.Members)
+	inv.Fallbacks = setup.LocalFallbacks(inv.Servers, (*dial.Machine)(nil).Stack())
+	warnAboutLoopback(c, alive)
+	return nil
 }
 
 // checkNoSite rejects the name of a lasting site, which 'sites revoke' would lock out together with the workers.
@@ -117,6 +142,19 @@ func createPool(ctx context.Context, c *cli.Call, name string) error {
 	}
 	fmt.Fprintf(c.Details(), "note: created the cluster %s in mode one\n", name)
 	return nil
+}
+
+// adviseOnResults recommends settings for the cluster of the results. It prints nothing if the node cannot list the clusters.
+func adviseOnResults(ctx context.Context, c *cli.Call, inv setup.Invitation) {
+	table, err := c.Node.Clusters(ctx, 0, 0)
+	if err != nil || len(inv.Send) == 0 {
+		return
+	}
+	name := inv.Send[0]
+	cluster := table.Clusters[name]
+	if risk := httpapi.ResultsModeRisk(name, cluster.Mode, len(cluster.Collectors)); risk != "" {
+		fmt.Fprintf(c.Stderr, "note: %s; if one inbox is enough, run %s\n", risk, c.Suggest("clusters", "set", name, "--mode", "one"))
+	}
 }
 
 func describeWorkInvitation(c *cli.Call, inv setup.Invitation, token httpapi.Token) {
