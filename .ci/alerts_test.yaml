@@ -77,6 +77,25 @@ tests:
               summary: The token of site old has expired or expires within 14 days.
               manual: deploy/manual/reference/metrics.md#relaysitetokenexpires
 
+  - name: an invitation that expires causes one alert, whatever the number of its workers
+    interval: 1m
+    input_series:
+      - { series: 'relay_site_token_expiry_timestamp_seconds{job="relay", instance="n1", site="farm-1"}', values: 1123200x30 }
+      - { series: 'relay_site_token_expiry_timestamp_seconds{job="relay", instance="n1", site="farm-2"}', values: 1123200x30 }
+      - { series: 'relay_site_invitation_info{job="relay", instance="n1", site="farm-1", invitation="farm"}', values: 1x30 }
+      - { series: 'relay_site_invitation_info{job="relay", instance="n1", site="farm-2", invitation="farm"}', values: 1x30 }
+      - { series: 'relay_problems{job="relay", instance="n1", severity="warning", kind="cluster", code="token-expiry"}', values: 1x30 }
+      - { series: 'relay_problems{job="relay", instance="n2", severity="warning", kind="cluster", code="token-expiry"}', values: 1x30 }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: RelaySiteTokenExpires, exp_alerts: [] }
+      - eval_time: 6m
+        alertname: RelayWarning
+        exp_alerts:
+          - exp_labels: { job: relay, kind: cluster, code: token-expiry, severity: warning }
+            exp_annotations:
+              summary: The cluster  has the warning token-expiry.
+              manual: deploy/manual/reference/metrics.md#relaywarning
+
   - name: late senders cause one alert, and one member that cannot tell causes none
     interval: 1m
     input_series:

@@ -139,8 +139,9 @@ groups:
           summary: The site {{ $labels.site }} is stuck and needs an operator.
           manual: deploy/manual/reference/metrics.md#relaysitestuck
 
+      # RelayWarning and RelayCritical report the invitation of workers, once for all of them.
       - alert: RelaySiteTokenExpires
-        expr: max by (job, site) (relay_site_token_expiry_timestamp_seconds) - time() < 14 * 86400
+        expr: max by (job, site) (relay_site_token_expiry_timestamp_seconds) - time() < 14 * 86400 unless on (job, site) relay_site_invitation_info
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -71,6 +71,9 @@ func queryError(query, text string) string {
 				if !ok || filters[0].Label != "__name__" {
 					wrong = "no series " + filters[0].Value
 				}
+				if slices.Contains(labels, "cluster") { // its name if the scraper sets a label cluster too
+					labels = append(slices.Clone(labels), "exported_cluster")
+				}
 				known = append(known, labels...)
 				for _, f := range filters[1:] {
 					if !slices.Contains(append(labels, "job", "instance"), f.Label) {

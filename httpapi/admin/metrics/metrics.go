@@ -58,7 +58,8 @@ func (m *Collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements [prometheus.Collector]. It is safe for concurrent use.
 func (m *Collector) Collect(ch chan<- prometheus.Metric) {
 	s := scrape{ch: ch, seen: map[series]bool{}, allowsSilence: m.AllowsSilence}
-	s.status(m.Status())
+	status := m.Status()
+	s.status(status)
 	s.network(m.Network())
 	s.queues(m.Queues())
 	if m.Problems != nil {
@@ -67,7 +68,9 @@ func (m *Collector) Collect(ch chan<- prometheus.Metric) {
 	if m.Polls != nil {
 		s.emit(metricPolls, float64(m.Polls()))
 	}
-	for _, sp := range m.Spools().Spools {
+	spools := m.Spools().Spools
+	s.availableJobs(status.Name, spools)
+	for _, sp := range spools {
 		s.condition(string(sp.Kind), sp.Name, sp.Condition())
 		s.disk(string(sp.Kind), sp.Name, sp.Disk)
 		s.emit(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
@@ -359,6 +362,9 @@ func (s scrape) network(n httpapi.NetworkNumbers, known bool) {
 	}
 	for _, site := range n.Sites {
 		s.site(site)
+	}
+	for pool, expiry := range n.Invitations {
+		s.emit(metricInvitation, unix(expiry), pool)
 	}
 	s.emit(metricVoters, float64(n.Voters))
 	if n.FailureTolerance >= 0 { // only the leader knows it

@@ -22,6 +22,7 @@ var (
 	metricSiteJobs           = gauge("site_unfinished_jobs", "Like relay_cluster_unfinished_jobs, for a site that sends, as of its last report. Sites before 0.11.0 have no series.", "site", "cluster")
 	metricSiteFailedJobs     = gauge("site_failed_jobs", "Like relay_cluster_failed_jobs, for a site that sends.", "site", "cluster")
 	metricSiteToken          = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
+	metricSiteInvitation     = gauge("site_invitation_info", "Always 1. A site has a series if it is a worker of `work`.", "site", "invitation")
 )
 
 func (s scrape) site(site httpapi.Site) {
@@ -33,6 +34,9 @@ func (s scrape) site(site httpapi.Site) {
 	}
 	s.emit(metricSiteContact, unix(site.LastContact), site.Name)
 	s.timestamp(metricSiteToken, site.TokenExpires, site.Name)
+	if site.WorkerOf != "" {
+		s.emit(metricSiteInvitation, 1, site.Name, site.WorkerOf)
+	}
 	if site.Version != "" { // without a report, zeros would be wrong
 		s.emit(metricSiteBacklog, float64(site.Backlog), site.Name)
 		s.timestamp(metricSiteOldest, site.Oldest, site.Name)
@@ -40,6 +44,7 @@ func (s scrape) site(site httpapi.Site) {
 	}
 	for _, stage := range site.Stages {
 		s.emit(metricSiteJobs, float64(stage.Unfinished), site.Name, stage.Cluster)
+		s.emit(metricAvailableJobs, float64(site.AvailableJobs(stage)), site.Name, stage.Cluster)
 		s.emit(metricSiteFailedJobs, float64(stage.Failed), site.Name, stage.Cluster)
 	}
 	for _, sp := range site.Spools {

@@ -50,6 +50,36 @@ func TestMetricsOfJobs(t *testing.T) {
 	}
 }
 
+func TestMetricsOfAvailableJobsAndInvitations(t *testing.T) {
+	t.Parallel()
+	stages := []httpapi.Stage{{Cluster: "work", Unfinished: 7, Held: 2}}
+	m := withNumbers(httpapi.NetworkNumbers{
+		Sites: []httpapi.Site{
+			{Name: "van", Stages: stages},
+			{Name: "pod", Stages: stages, Silent: true},
+			{Name: "old", Stages: stages, Revoked: true},
+			{Name: "farm-1", WorkerOf: "farm"},
+		},
+		Invitations: map[string]time.Time{"work": time.Unix(5000, 0)},
+	})
+	m.Status = func() httpapi.Status { return httpapi.Status{Name: "n1"} }
+	m.Spools = func() httpapi.Spools {
+		return httpapi.Spools{Spools: []httpapi.Spool{{Name: "a", Stages: stages}, {Name: "b", Stages: stages}}}
+	}
+	want := []string{
+		`relay_cluster_available_jobs{cluster="work",sender="n1"} 10`,
+		`relay_cluster_available_jobs{cluster="work",sender="van"} 5`,
+		`relay_cluster_available_jobs{cluster="work",sender="pod"} 0`,
+		`relay_cluster_available_jobs{cluster="work",sender="old"} 0`,
+		`relay_cluster_invitation_expiry_timestamp_seconds{cluster="work"} 5000`,
+		`relay_site_invitation_info{invitation="farm",site="farm-1"} 1`,
+	}
+	got := mustScrape(t, m, "relay_cluster_available", "relay_cluster_invitation", "relay_site_invitation")
+	if diff := cmp.Diff(want, got, ignoreOrder); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
 // Prometheus evaluates the queries in .ci/dashboard_test.yaml. They must be those that the dashboard and the manual have.
 func TestQueriesForJobsAreTested(t *testing.T) {
 	t.Parallel()
