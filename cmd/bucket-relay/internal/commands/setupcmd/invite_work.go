@@ -155,6 +155,25 @@ func adviseOnResults(ctx context.Context, c *cli.Call, inv setup.Invitation) {
 	if risk := httpapi.ResultsModeRisk(name, cluster.Mode, len(cluster.Collectors)); risk != "" {
 		fmt.Fprintf(c.Stderr, "note: %s; if one inbox is enough, run %s\n", risk, c.Suggest("clusters", "set", name, "--mode", "one"))
 	}
+	if !cluster.InvitesWorkers && lacksResultsOption(queryInboxes(ctx, c.Node), name) {
+		option := name + "," + optionResults
+		if len(cluster.Collectors) == 0 {
+			option = name + "=DIRECTORY," + optionResults
+		}
+		fmt.Fprintf(c.Stderr, "note: to keep one current result for each input, run %s on the machine that receives the results\n",
+			cli.Suggest("add", "--collect", option))
+	}
+}
+
+// optionResults is the option of an inbox that keeps one current result for each input.
+const optionResults = "results"
+
+// lacksResultsOption reports whether no inbox of a cluster is known to have the option results. The inbox of a worker
+// cannot use it, because the results are the jobs of the next pool.
+func lacksResultsOption(inboxes []httpapi.Spool, cluster string) bool {
+	return !slices.ContainsFunc(inboxes, func(s httpapi.Spool) bool {
+		return s.Inbox.Cluster == cluster && (slices.Contains(s.Options, optionResults) || slices.Contains(s.Options, config.OptionWorker))
+	})
 }
 
 func describeWorkInvitation(c *cli.Call, inv setup.Invitation, token httpapi.Token) {
