@@ -14,7 +14,8 @@ import (
 // It is immutable, and the zero value knows no names.
 type CollectorNames struct {
 	byID    map[string]namedCollector
-	windows map[string]bool // the names of the sites that run Windows
+	windows map[string]bool   // the names of the sites that run Windows
+	hosts   map[string]string // by the name of a worker
 }
 
 type namedCollector struct {
@@ -95,12 +96,16 @@ func (n CollectorNames) WithFormer(nodes map[string]string) CollectorNames {
 	return n
 }
 
-// WithSystemsOf adds which of the sites run Windows.
+// WithSystemsOf adds which of the sites run Windows, and the hosts of the workers.
 func (n CollectorNames) WithSystemsOf(sites []Site) CollectorNames {
 	n.windows = map[string]bool{}
+	n.hosts = map[string]string{}
 	for _, s := range sites {
 		if s.Windows {
 			n.windows[s.Name] = true
+		}
+		if s.WorkerOf != "" {
+			n.hosts[s.Name] = cmp.Or(s.Host, s.Address)
 		}
 	}
 	return n
@@ -108,6 +113,10 @@ func (n CollectorNames) WithSystemsOf(sites []Site) CollectorNames {
 
 // RunsWindows reports whether the node with the given name is known to run Windows.
 func (n CollectorNames) RunsWindows(node string) bool { return n.windows[node] }
+
+// Host returns the host name of the worker of the command work with the given name, or "". For a worker of version
+// 0.11.0, it returns the IP address.
+func (n CollectorNames) Host(node string) string { return n.hosts[node] }
 
 // WithNamesOf is like WithFormer for the collectors that a member has named in its queues.
 func (n CollectorNames) WithNamesOf(queues []Queue) CollectorNames {

@@ -41,6 +41,8 @@ type SiteReport struct {
 	Name    string `json:"name"` // from the configuration; a name in the token takes precedence
 	Version string `json:"version"`
 	Windows bool   `json:"windows,omitempty"` // the site runs Windows
+	// Host is the host name of a worker of the command work. Other sites and version 0.11.0 omit it.
+	Host string `json:"host,omitempty"`
 	// Managed says what the site accepts from the network: all, token (it has no base directory) or off (it has opted
 	// out of outboxes and inboxes). A site that is too old to fetch tokens omits it.
 	Managed string `json:"managed,omitempty"`
@@ -123,6 +125,9 @@ func (r SiteReport) Bounded() SiteReport {
 	}
 	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
 		out.FallbackExpires = r.FallbackExpires.UTC()
+	}
+	if fsm.CheckIdent(r.Host) == nil { // it becomes a part of remedies
+		out.Host = r.Host
 	}
 	if fsm.CheckIdent(r.Name) == nil {
 		out.Name = r.Name

@@ -32,6 +32,7 @@ type Site struct {
 	Windows  bool   `json:"windows,omitempty"` // the site has reported that it runs Windows
 	// WorkerOf is the name of the invitation if the site is a worker of the command work. Such a site may vanish.
 	WorkerOf string `json:"worker_of,omitempty"`
+	Host     string `json:"host,omitempty"` // the host name that such a worker has reported
 
 	FirstSeen   time.Time `json:"first_seen,omitzero"` // the first contact of this machine; omitted if it is unknown
 	LastContact time.Time `json:"last_contact"`

@@ -16,6 +16,8 @@ type Withdrawal struct {
 	// to the queued copies of a copied directory.
 	Before time.Time `json:"before,omitzero"`
 	DryRun bool      `json:"dry_run,omitempty"` // count the files without changing them
+	// Running also terminates the running attempts. A node of version 0.11.0 rejects it.
+	Running bool `json:"running,omitempty"`
 }
 
 // Withdrawn is the result of a [Withdrawal], or what it would be in a dry run. In mode `all`, a queued file counts once
@@ -25,9 +27,11 @@ type Withdrawn struct {
 	Waiting int `json:"waiting"` // files that were discarded at their inboxes
 	// Deferred counts the files whose inboxes do not respond. The node has discarded its copies, and keeps asking until it stops.
 	Deferred int `json:"deferred"`
-	Running  int `json:"running"` // files that a consumer has begun; they stay
-	Failed   int `json:"failed"`  // files that are dead letters at their inboxes; they stay
-	Left     int `json:"left"`    // files that wait at or for their inboxes, and could not be discarded
+	// Stopped counts the running attempts that Running of the request terminates. Their files are discarded.
+	Stopped int `json:"stopped,omitempty"`
+	Running int `json:"running"` // other files that a consumer has begun; they stay
+	Failed  int `json:"failed"`  // files that are dead letters at their inboxes; they stay
+	Left    int `json:"left"`    // files that wait at or for their inboxes, and could not be discarded
 	// Unclaimed counts the files of any cluster that the node has not accepted yet, for example because they are being
 	// written. They stay.
 	Unclaimed int `json:"unclaimed"`
@@ -38,7 +42,7 @@ type Withdrawn struct {
 }
 
 // Files returns the number of discarded files.
-func (w Withdrawn) Files() int { return w.Unsent + w.Waiting + w.Deferred }
+func (w Withdrawn) Files() int { return w.Unsent + w.Waiting + w.Deferred + w.Stopped }
 
 // Check validates a withdrawal without consulting the node's state.
 func (w Withdrawal) Check() error {

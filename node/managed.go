@@ -1,6 +1,7 @@
 package node
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -73,7 +74,7 @@ func (n *Node) config() config.Config {
 	return n.cfg // the node is starting
 }
 
-// reportManaged adds to a site's report how far the site follows its rights.
+// reportManaged adds to a site's report how far the site follows its rights, and the host of a worker.
 func reportManaged(r httpapi.SiteReport, cfg config.Config) httpapi.SiteReport {
 	switch {
 	case cfg.Security.TokenFile == "":
@@ -92,5 +93,8 @@ func reportManaged(r httpapi.SiteReport, cfg config.Config) httpapi.SiteReport {
 	r.OwnOptions = cfg.OwnOptions
 	r.FixedOptions = cfg.FixedOptions()
 	r.AppliesSendOptions = true
+	if slices.ContainsFunc(cfg.Collectors, func(c config.Collector) bool { return c.IsOfWork }) {
+		r.Host, _ = os.Hostname() // without it, members show the address
+	}
 	return r.Bounded()
 }

@@ -16,6 +16,16 @@ const (
 	JobCancel WorkerAction = "cancel"
 )
 
+// The actions for running jobs. Any inbox with `acknowledge: processed` offers them, unless it has version 0.11.0 or earlier.
+const (
+	// JobWatch reports the attempts of jobs to an operator. It changes nothing: unlike a query, it neither renews a lease
+	// nor tells the worker that the sender has recorded an outcome.
+	JobWatch WorkerAction = "watch"
+	// JobStop is like JobWatch, and also orders the consumer to terminate the running attempts and delete their files.
+	// It does not wait for that.
+	JobStop WorkerAction = "stop"
+)
+
 // The actions that only a worker with [Load.IsCache] offers.
 const (
 	// JobProgress is like JobExplain, and also reports the runs of the jobs that have not ended.
@@ -37,8 +47,11 @@ func (a WorkerAction) IsForJobs() bool {
 	case JobExplain, JobRetry, JobDiscard, JobCancel:
 		return true
 	}
-	return a.IsForCache()
+	return a.IsForCache() || a.IsForAttempts()
 }
+
+// IsForAttempts reports whether the response to the action has [Job.Attempt] and [Job.Host].
+func (a WorkerAction) IsForAttempts() bool { return a == JobWatch || a == JobStop }
 
 // IsForCache reports whether only a worker with [Load.IsCache] offers the action.
 func (a WorkerAction) IsForCache() bool {
@@ -53,11 +66,24 @@ type Job struct {
 	Age time.Duration
 	// Failure is set after [JobExplain] for a dead letter. After [JobProgress], it also describes the last failed
 	// attempt of any other job, and its Attempts counts the attempts that the job has used at this worker.
+	// After [JobWatch], it describes only the last failed attempt, and its Attempts is the number of that attempt.
 	Failure Failure
+	// Attempt is set after [JobWatch] and [JobStop] for a running job. It is zero if the consumer is too old to report
+	// its attempts. Such a consumer cannot stop them either.
+	Attempt Attempt
+	Host    string // the host name of a worker, after those actions; it is untrusted
 	// The remaining fields are set only after [JobProgress].
 	Interrupted int           // runs that the worker's stop has ended
 	AwaitsRetry bool          // the job has failed an attempt, and is not running
 	RetryIn     time.Duration // until that retry is due
+}
+
+// Attempt describes a running attempt.
+type Attempt struct {
+	Number int           // at this inbox, starting at 1
+	Age    time.Duration // how long it has been running
+	// LastLine is the last line that the command has printed. It has the rules of [Failure.Output].
+	LastLine string
 }
 
 // Failure says why a file is a dead letter of 'each'. It is zero if the inbox cannot find the dead letter.

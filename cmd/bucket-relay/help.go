@@ -77,7 +77,7 @@ func commandGroups(version string) []commandGroup {
 			title:   "See more detail:",
 			isBrief: true,
 			commands: []*cobra.Command{
-				statuscmd.NewPage(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),
+				statuscmd.NewPage(), queuecmd.NewJobs(), statuscmd.NewSpools(), sitecmd.NewSites(), historycmd.NewHistory(),
 			},
 		},
 		{

@@ -84,6 +84,7 @@ var presentations = map[string]func(Handler) Handler{
 	"POST /v1/dead/retry":  present(changeResult, presentDeadChanged),
 	"POST /v1/dead/remove": present(changeResult, presentDeadChanged),
 
+	"GET /v1/jobs":           hideLastOutput,
 	"GET /v1/failed":         hideOutput,
 	"POST /v1/failed/retry":  present(changeResult, presentDeadChanged),
 	"POST /v1/failed/remove": present(changeResult, presentDeadChanged),
@@ -133,6 +134,21 @@ func hideOutput(serve Handler) Handler {
 		return rewrite(w, r, serve, "list of dead letters", func(list *httpapi.DeadList) error {
 			for i, d := range list.Dead {
 				list.Dead[i] = d.WithoutOutput()
+			}
+			return nil
+		})
+	}
+}
+
+// hideLastOutput is like hideOutput for the JobList of any node.
+func hideLastOutput(serve Handler) Handler {
+	return func(w http.ResponseWriter, r *Request) error {
+		if r.Authorize(httpapi.RightOperate, "") == nil {
+			return serve(w, r)
+		}
+		return rewrite(w, r, serve, "list of jobs", func(list *httpapi.JobList) error {
+			for i := range list.Running {
+				list.Running[i].LastOutput = ""
 			}
 			return nil
 		})

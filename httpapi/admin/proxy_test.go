@@ -169,6 +169,28 @@ func TestOnlyAdminReadsCommandOutput(t *testing.T) {
 	}
 }
 
+func TestOnlyAdminReadsTheLastOutputOfAJob(t *testing.T) {
+	t.Parallel()
+	jobs := Handlers{"GET /v1/jobs": func(w http.ResponseWriter, _ *Request) error {
+		return WriteJSON(w, httpapi.JobList{Running: []httpapi.RunningJob{{Name: "film", LastOutput: "secret"}}})
+	}}
+	n2 := apitest.NewClient(t, New(Config{}, jobs))
+	for _, mayOperate := range []bool{false, true} {
+		h := New(Config{At: at(n2), Authorize: func(_ *http.Request, right httpapi.Right, _ string) error {
+			if right == httpapi.RightOperate && !mayOperate {
+				return httpapi.ErrForbidden
+			}
+			return nil
+		}}, jobs)
+		for _, target := range []string{"/v1/jobs", "/v1/jobs?node=n2"} {
+			got := apitest.MustRead(t, apitest.Request(h, http.MethodGet, target, "localhost", nil))
+			if !strings.Contains(got, "film") || strings.Contains(got, "secret") != mayOperate {
+				t.Errorf("%s, operator %t: %s", target, mayOperate, got)
+			}
+		}
+	}
+}
+
 // The other node sees the rights of the forwarding member, so it includes the output of a command.
 func TestForwardedSpoolsHideOutputFromReaders(t *testing.T) {
 	t.Parallel()

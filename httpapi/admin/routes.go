@@ -60,6 +60,7 @@ var api = []Route{
 	{"POST /v1/failed/retry?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/failed/remove?node", httpapi.RightOperate, proxied | forPage},
 
+	{"GET /v1/jobs?timeout&node", httpapi.RightRead, proxied | forPage},
 	{"GET /v1/queues?queue&spool&node", httpapi.RightRead, proxied},
 	{"POST /v1/queues/move?node", httpapi.RightOperate, proxied | forPage},
 	{"POST /v1/queues/drop?node", httpapi.RightOperate, proxied},

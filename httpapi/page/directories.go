@@ -23,6 +23,8 @@ type DirectoryRow struct {
 	Reported    time.Time `json:"reported,omitzero"`
 	LastContact time.Time `json:"last_contact,omitzero"` // only for a site
 	Workers     int       `json:"workers,omitempty"`     // set if the row is the sum of the outboxes of that many workers
+	// JobsAt is the node that the page asks for the running jobs. It is set for a surveyed node with unfinished jobs.
+	JobsAt string `json:"jobs_at,omitempty"`
 	httpapi.SiteAccount
 
 	workerOf string // as in [httpapi.Site]
@@ -50,6 +52,8 @@ func (s *survey) newDirectoryRows() (rows []DirectoryRow) {
 		if n.Error != "" {
 			node.Status = statusDown
 			node.Reported = seen.at
+		} else {
+			node.JobsAt = n.Name
 		}
 		rows = appendDirectories(rows, node, seen.Spools)
 	}
@@ -81,6 +85,9 @@ func appendDirectories(rows []DirectoryRow, node DirectoryRow, spools []httpapi.
 		row.Status = cmp.Or(node.Status, spool.Status(sp.Status), spool.StatusOK)
 		row.Files = sp.Queued + sp.InFlight
 		row.SiteAccount = httpapi.SiteAccountOf(sp)
+		if sp.Account == nil || sp.Account.Jobs.ToGo == 0 {
+			row.JobsAt = ""
+		}
 		if row.workerOf != "" {
 			row.omitEmptyDirectories()
 		}

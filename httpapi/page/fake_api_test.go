@@ -26,6 +26,13 @@ func (s *fakeNetwork) handlers() admin.Handlers {
 		"GET /v1/trace": func(w http.ResponseWriter, r *admin.Request) error {
 			return admin.WriteJSON(w, s.trace(r.FormValue("name")))
 		},
+		"GET /v1/jobs": func(w http.ResponseWriter, _ *admin.Request) error {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			list := s.jobs
+			list.Running = append([]httpapi.RunningJob{}, list.Running...)
+			return admin.WriteJSON(w, list)
+		},
 		"GET /v1/dead":          s.listDead,
 		"POST /v1/dead/retry":   s.changeDead("retry"),
 		"POST /v1/dead/remove":  s.changeDead("remove"),

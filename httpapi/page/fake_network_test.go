@@ -27,6 +27,7 @@ type fakeNetwork struct {
 	sites   []httpapi.Site
 	queried []string // names of the sites that were queried
 	dead    []httpapi.DeadFile
+	jobs    httpapi.JobList
 	surveys int
 	changes []string // the changes that the page requested
 }

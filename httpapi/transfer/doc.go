@@ -143,6 +143,12 @@
 //
 // retry is 0 unless the job awaits a retry, and then 1 more than the milliseconds until that is due.
 //
+// Since version 0.12.0, every such collector also accepts /watch and /stop. Their response has a third form:
+//
+//	attempts = host:string 1*(state:byte age:uvarint attempt:uvarint running:uvarint line:string failure) checksum:8 bytes
+//
+// host is empty unless the collector is a worker. running is in milliseconds, and line has up to 1000 bytes.
+//
 // # Taking over
 //
 // The sender of a copied directory asks with "RELAY-ASK /existing" which files another program has put into the inbox.

@@ -22,10 +22,10 @@ import (
 const (
 	// jobsType is the Content-Type of the response.
 	jobsType = "application/vnd.bucket-relay.jobs"
-	// maxFailureBytes limits the cause of a failure, and also its output.
+	// maxFailureBytes limits the cause of a failure, its output, and the last line of an attempt.
 	maxFailureBytes = 1000
-	// maxJobsBytes allows for spool.MaxJobs records of the greatest length.
-	maxJobsBytes = spool.MaxJobs*(2*maxReasonBytes+2*maxFailureBytes+48) + checksumBytes
+	// maxJobsBytes allows for a host and spool.MaxJobs records of the greatest length.
+	maxJobsBytes = maxReasonBytes + spool.MaxJobs*(2*maxReasonBytes+3*maxFailureBytes+64) + checksumBytes
 	// maxAgeMillis is about 35 years.
 	maxAgeMillis = 1 << 40
 	// perJob is added to the response timeout for each file, because a change of a dead letter needs several syncs.
@@ -79,7 +79,7 @@ func (c *Client) actOnJobs(
 		return nil, badOffer(err)
 	}
 	timeout := explainTimeout
-	if action != spool.JobExplain && action != spool.JobProgress {
+	if action != spool.JobExplain && action != spool.JobProgress && !action.IsForAttempts() {
 		timeout += time.Duration(len(keys)) * perJob
 	}
 	query := encodeQuery(sorted)
@@ -108,12 +108,18 @@ func (c *Client) actOnJobs(
 // encodeJobs returns the response to a query. It keeps the start of a long cause, and the end of a long output.
 func encodeJobs(action spool.WorkerAction, query []byte, jobs []spool.Job) []byte {
 	var b []byte
+	if action.IsForAttempts() && len(jobs) > 0 {
+		b = appendString(b, printableReason(jobs[0].Host))
+	}
 	for _, job := range jobs {
 		b = append(b, byte(max(0, slices.Index(jobStateCodes, job.State)))) // the sender rejects 0
-		b = binary.AppendUvarint(b, uint64(min(max(0, job.Age.Milliseconds()), maxAgeMillis)))
-		if action == spool.JobProgress {
+		b = appendAge(b, job.Age)
+		switch {
+		case action == spool.JobProgress:
 			b = appendProgress(b, job)
-		} else if job.State != spool.ProcessingFailed {
+		case action.IsForAttempts():
+			b = appendAttempt(b, job.Attempt)
+		case job.State != spool.ProcessingFailed:
 			continue
 		}
 		f := job.Failure
@@ -134,14 +140,23 @@ func decodeJobs(action spool.WorkerAction, query, body []byte, n int) ([]spool.J
 	}
 	jobs := make([]spool.Job, n)
 	r := fieldReader{rest: body[:end]}
+	var host string
+	if action.IsForAttempts() {
+		host = r.string(maxReasonBytes)
+		r.require(!strings.ContainsFunc(host, notPrintable))
+	}
 	for i := range jobs {
 		job := &jobs[i]
+		job.Host = host
 		job.State = jobStateCodes[r.number(uint64(len(jobStateCodes)-1))]
-		job.Age = time.Duration(r.number(maxAgeMillis)) * time.Millisecond
+		job.Age = r.age()
 		r.require(job.State != "")
-		if action == spool.JobProgress {
+		switch {
+		case action == spool.JobProgress:
 			r.readProgress(job)
-		} else if job.State != spool.ProcessingFailed {
+		case action.IsForAttempts():
+			job.Attempt = r.attempt()
+		case job.State != spool.ProcessingFailed:
 			continue
 		}
 		job.Reason = r.string(maxReasonBytes)
@@ -173,4 +188,26 @@ func (r *fieldReader) readProgress(job *spool.Job) {
 		job.AwaitsRetry = true
 		job.RetryIn = time.Duration(retry-1) * time.Millisecond
 	}
+}
+
+// appendAttempt keeps the end of a long line.
+func appendAttempt(b []byte, a spool.Attempt) []byte {
+	b = binary.AppendUvarint(b, uint64(min(max(0, a.Number), maxStated)))
+	b = appendAge(b, a.Age)
+	return appendString(b, a.LastLine[max(0, len(a.LastLine)-maxFailureBytes):])
+}
+
+func (r *fieldReader) attempt() (a spool.Attempt) {
+	a.Number = int(r.number(maxStated))
+	a.Age = r.age()
+	a.LastLine = strings.ToValidUTF8(r.string(maxFailureBytes), "?")
+	return a
+}
+
+func appendAge(b []byte, age time.Duration) []byte {
+	return binary.AppendUvarint(b, uint64(min(max(0, age.Milliseconds()), maxAgeMillis)))
+}
+
+func (r *fieldReader) age() time.Duration {
+	return time.Duration(r.number(maxAgeMillis)) * time.Millisecond
 }

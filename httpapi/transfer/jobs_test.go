@@ -22,6 +22,8 @@ func (failedJobs) Act(_ context.Context, _ spool.WorkerAction, keys []string, _ 
 		jobs = append(jobs, spool.Job{
 			Processing:  spool.Processing{State: spool.ProcessingFailed, Reason: strings.Repeat("r", 500)},
 			Age:         time.Hour,
+			Attempt:     spool.Attempt{Number: math.MaxInt, Age: math.MaxInt64, LastLine: strings.Repeat("x", 5000)},
+			Host:        strings.Repeat("h", 500),
 			Interrupted: maxStated,
 			AwaitsRetry: true,
 			RetryIn:     math.MaxInt64,
@@ -39,7 +41,7 @@ func TestLargestJobsFitIntoAResponse(t *testing.T) {
 		for seq := uint64(spool.MaxJobs); seq > 0; seq-- {
 			keys = append(keys, spool.ID{Spool: spool.SpoolID{1}, Epoch: 1, Seq: seq}.String())
 		}
-		for _, action := range []spool.WorkerAction{spool.JobExplain, spool.JobProgress} {
+		for _, action := range []spool.WorkerAction{spool.JobExplain, spool.JobProgress, spool.JobWatch} {
 			report, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", action, keys)
 			if err != nil {
 				t.Fatal(err)
@@ -126,5 +128,32 @@ func TestProgressHasTheRunsOfEveryJob(t *testing.T) {
 	}
 	if _, err := decodeJobs(spool.JobExplain, nil, body, len(jobs)); err == nil {
 		t.Error("accepted as the response to another action")
+	}
+}
+
+func TestAttemptsKeepTheirFormat(t *testing.T) {
+	jobs := []spool.Job{
+		{
+			Processing: spool.Processing{State: spool.ProcessingRunning},
+			Host:       "desk",
+			Attempt:    spool.Attempt{Number: 2, Age: 5 * time.Millisecond, LastLine: "f=1"},
+		},
+		{
+			Processing: spool.Processing{State: spool.ProcessingPending},
+			Host:       "desk",
+			Failure:    spool.Failure{Code: "x", Attempts: 3, Cause: "c", Output: "o"},
+		},
+	}
+	const want = "\x04desk" + "\x09\x00\x02\x05\x03f=1\x00\x00\x00\x00\x00" + "\x02\x00\x00\x00\x00\x00\x01x\x03\x01c\x01o"
+	body := encodeJobs(spool.JobWatch, nil, jobs)
+	if got := string(body[:len(body)-checksumBytes]); got != want {
+		t.Errorf("encoded as %q", got)
+	}
+	if got, err := decodeJobs(spool.JobWatch, nil, body, len(jobs)); err != nil || !slices.Equal(got, jobs) {
+		t.Errorf("decoded as %+v, %v", got, err)
+	}
+	records := []byte(strings.Replace(want, "desk", "de\nk", 1))
+	if _, err := decodeJobs(spool.JobWatch, nil, slices.Concat(records, checksumOf(nil, records)), len(jobs)); err == nil {
+		t.Error("accepted a host with a newline")
 	}
 }

@@ -31,6 +31,7 @@ type EachStatus struct {
 	Work Work // set only in a Status
 
 	isWorker  bool // the inbox has the option worker
+	isLimited bool // it also has max_unfinished; set only in a Status
 	isTracked bool // the inbox acknowledges processed files; set only in a Status
 	// isDeadAtSender is set while the senders are expected to take all dead letters over.
 	isDeadAtSender bool

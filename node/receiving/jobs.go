@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -40,6 +41,8 @@ func (j *jobs) Act(ctx context.Context, action spool.WorkerAction, keys []string
 		return nil, err
 	}
 	switch {
+	case action.IsForAttempts():
+		return unlessStalled(&j.role.monitor, func() ([]spool.Job, error) { return j.watch(action, keys, ids, from) })
 	case j.role.cache != nil:
 		err = j.changeCached(ctx, action, keys, ids)
 	case action.IsForCache():
@@ -51,24 +54,62 @@ func (j *jobs) Act(ctx context.Context, action spool.WorkerAction, keys []string
 		return nil, err
 	}
 	return unlessStalled(&j.role.monitor, func() ([]spool.Job, error) {
-		all, err := j.states(keys, ids)
+		all, err := j.states(action, keys, ids)
 		if err != nil || (action != spool.JobExplain && action != spool.JobProgress) {
 			return all, err
 		}
 		if err := j.explain(ctx, all, ids); err != nil {
 			return nil, err
 		}
-		withText := j.mayReadErrors(from)
 		for i := range all {
 			if action == spool.JobProgress {
 				j.role.cache.AddProgress(ids[i], &all[i])
 			}
-			if f := all[i].Failure; !withText {
-				all[i].Failure = spool.Failure{Code: f.Code, Attempts: f.Attempts}
-			}
 		}
+		j.hideTexts(all, from)
 		return all, nil
 	})
+}
+
+// watch implements the actions for which [spool.WorkerAction.IsForAttempts] is true.
+func (j *jobs) watch(action spool.WorkerAction, keys []string, ids []spool.TrackingID, from spool.Sender) ([]spool.Job, error) {
+	all, err := j.states(action, keys, ids)
+	if err != nil {
+		return nil, err
+	}
+	attempts, err := each.ReadAttempts(j.role.cfg.Spool)
+	if err != nil {
+		return nil, err
+	}
+	var host string
+	if j.role.cfg.Worker {
+		host, _ = os.Hostname() // the host is optional
+	}
+	var stoppable []spool.TrackingID
+	for i, id := range ids {
+		all[i].Host = host
+		attempts.Describe(id, &all[i])
+		if all[i].Attempt.Number > 0 {
+			stoppable = append(stoppable, id)
+		}
+	}
+	j.hideTexts(all, from)
+	if action != spool.JobStop || len(stoppable) == 0 {
+		return all, nil
+	}
+	j.log.Info("running jobs stopped by their sender", "files", len(stoppable))
+	return all, each.Stop(j.role.cfg.Spool, stoppable)
+}
+
+// hideTexts removes what commands have printed, unless the sender may read that.
+func (j *jobs) hideTexts(all []spool.Job, from spool.Sender) {
+	if j.mayReadErrors(from) {
+		return
+	}
+	for i, job := range all {
+		all[i].Failure = spool.Failure{Code: job.Failure.Code, Attempts: job.Failure.Attempts}
+		all[i].Attempt.LastLine = ""
+	}
 }
 
 // monitored returns the error of change, or errInboxStalled.
@@ -115,7 +156,7 @@ func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []str
 }
 
 // states returns the jobs without their failures.
-func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error) {
+func (j *jobs) states(action spool.WorkerAction, keys []string, ids []spool.TrackingID) ([]spool.Job, error) {
 	running, err := j.running(ids) // first, so that a file that ends meanwhile does not seem to wait
 	if err != nil {
 		return nil, err
@@ -124,7 +165,7 @@ func (j *jobs) states(keys []string, ids []spool.TrackingID) ([]spool.Job, error
 	if err != nil {
 		return nil, err
 	}
-	if j.role.cache != nil {
+	if j.role.cache != nil && !action.IsForAttempts() {
 		j.role.renew(keys, states)
 		j.role.outcomes.answered(keys, states)
 	}

@@ -42,6 +42,7 @@ func (in *Inboxes) Statuses() (all []Status) {
 			Each:        *r.each.status.Load(),
 			Unprotected: r.retention.unprotected(),
 		}
+		s.Each.isLimited = r.cfg.Worker && r.cfg.MaxUnfinished != 0
 		s.Each = s.Each.withWork(s.Stats.Unread)
 		s.Each.isTracked = r.acknowledgesProcessed()
 		if r.listener != nil {

@@ -95,7 +95,7 @@ func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 	// The node cannot see whether another consumer runs, only that it takes no files.
 	consumerHasStopped := !s.IsServed() && connector.IsOverdue(oldestUnread) && connector.IsOverdue(s.pace.advanced)
 	hasFailures := s.Retries.Files > 0 || s.isAvoided() || (s.Dead > 0 && s.Serving.LastFailed)
-	isLate := !oldestUnread.IsZero() && time.Since(oldestUnread) >= behindAfter
+	isLate := !oldestUnread.IsZero() && time.Since(oldestUnread) >= behindAfter && !s.holdsOnlySpareFiles()
 	finishesFiles := s.pace.filesPerS() > 0
 	switch {
 	case !s.stoppedSince.IsZero(), consumerHasStopped:
@@ -109,6 +109,10 @@ func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 	}
 	return httpapi.WorkOK
 }
+
+// holdsOnlySpareFiles reports whether the unread files are those that a worker with a limit keeps ready for its busy slots.
+// Their age is the length of a job, and the backlog waits at the senders.
+func (s EachStatus) holdsOnlySpareFiles() bool { return s.isLimited && s.leftSince.IsZero() }
 
 // isAvoided reports whether senders avoid the worker because it keeps failing. Its failed files move to other workers, so
 // neither a retry nor a dead letter may be left to show that.

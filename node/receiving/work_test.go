@@ -71,6 +71,23 @@ func TestWorkerIsRatedByItsProgress(t *testing.T) {
 	}
 }
 
+func TestLimitedWorkerIsBehindOnlyWithAFreeSlot(t *testing.T) {
+	for _, c := range []struct {
+		isLimited bool
+		running   int
+		want      httpapi.WorkState
+	}{{true, 1, httpapi.WorkOK}, {true, 0, httpapi.WorkBehind}, {false, 1, httpapi.WorkBehind}} {
+		s := running(0)
+		s.isWorker = true
+		s.isLimited = c.isLimited
+		s.Taken = c.running
+		s.Activity = connector.Activity{Started: time.Now().Add(-time.Hour), Tasks: c.running}
+		if s, _ = observe(EachStatus{}, s, inbox.Unread{Files: 1, Oldest: time.Now().Add(-time.Minute)}); s.Work.State != c.want {
+			t.Errorf("%+v: got %s", c, s.Work.State)
+		}
+	}
+}
+
 func TestFailedFileIsAgedFromItsArrival(t *testing.T) {
 	s := running(0)
 	s.Taken = 2

@@ -62,7 +62,9 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 		}
 	}
 	retired := delivery.QueueStatus{Retained: r.uploader.RetiredOutcomes()}
-	a.Jobs = r.pace.measure(jobsOf(a.Account, st.Confirmed, retained, append(slices.Clip(queues), retired)), a.Counting)
+	a.Jobs = jobsOf(a.Account, st.Confirmed, retained, append(slices.Clip(queues), retired))
+	isIdle := a.Jobs.ToGo == 0 || r.uploader.AwaitsRetries()
+	a.Jobs = r.pace.measure(a.Jobs, isIdle, a.Counting)
 	progress := r.uploader.Progress()
 	a.TrafficBytes = progress.TrafficBytes
 	a.SentBytes = min(progress.SentBytes, a.ToGoBytes)

@@ -35,6 +35,7 @@ func jobsOf(a httpapi.Account, confirmed int, retained Retained, queues []delive
 type jobPace struct {
 	mu      sync.Mutex
 	samples []paceSample // oldest first, at least a second apart
+	failed  int          // at the last call
 }
 
 type paceSample struct {
@@ -42,12 +43,16 @@ type paceSample struct {
 	ended int
 }
 
-// measure returns the jobs with their rate and their remaining time, if those are known. Idle time does not count.
-func (p *jobPace) measure(jobs httpapi.Jobs, isCounting bool) httpapi.Jobs {
+// measure returns the jobs with their rate and their remaining time, if those are known. The measurement begins again after
+// idle time, and after an operator has retried or removed failed jobs. The earlier pace was that of the failures.
+func (p *jobPace) measure(jobs httpapi.Jobs, isIdle, isCounting bool) httpapi.Jobs {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if jobs.ToGo == 0 {
+	if isIdle || jobs.Failed < p.failed {
 		p.samples = nil
+	}
+	p.failed = jobs.Failed
+	if isIdle {
 		return jobs
 	}
 	now := paceSample{at: time.Now(), ended: jobs.Done + jobs.Failed}
@@ -65,7 +70,7 @@ func (p *jobPace) measure(jobs httpapi.Jobs, isCounting bool) httpapi.Jobs {
 }
 
 func (p *jobPace) add(now paceSample) {
-	if len(p.samples) == 0 || now.ended < p.samples[0].ended { // a retry has made failed files unfinished
+	if len(p.samples) == 0 || now.ended < p.samples[0].ended { // finished files are to go again
 		p.samples = []paceSample{now}
 		return
 	}

@@ -16,9 +16,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// Handlers returns the handlers of the admin API that change outboxes.
+// Handlers returns the handlers of the admin API that change outboxes, or list their jobs.
 func (o *Outboxes) Handlers() admin.Handlers {
 	return admin.Handlers{
+		"GET /v1/jobs":             o.serveJobs,
 		"POST /v1/queues/move":     o.serveMove,
 		"POST /v1/queues/drop":     o.serveDrop,
 		"POST /v1/queues/skip":     o.serveSkip,

@@ -160,5 +160,10 @@ func waitedProcessing(state delivery.Following, render func(message.Text) string
 	if held := state.Held; held.Name != "" {
 		p.Held = &httpapi.HeldFile{Name: held.Name, Inbox: render(held.Collector), HeldS: held.Age.Seconds(), Remedy: render(held.Remedy)}
 	}
+	if f := state.FirstFailure; f.Name != "" {
+		reason := httpapi.DeadFile{Reason: f.Cause, Output: f.Output}.WithoutOutput().Reason
+		reason = cmp.Or(reason, f.Code+"; to see the error text, start `each` there with --send-errors")
+		p.FirstFailure = &httpapi.FailedAttempt{Name: f.Name, Inbox: render(f.Collector), Attempt: f.Attempts, Reason: reason, Output: f.Output}
+	}
 	return p
 }

@@ -51,7 +51,7 @@ func (o *Outboxes) serveWithdraw(w http.ResponseWriter, r *admin.Request) error 
 	}
 	if !req.DryRun {
 		r.ChangeLog().Info("queue changed by request", "change", "jobs cancelled",
-			"cluster", req.Cluster, "name", req.Name, "files", done.Files(), "left", done.Left)
+			"cluster", req.Cluster, "name", req.Name, "files", done.Files(), "stopped", done.Stopped, "left", done.Left)
 	}
 	if err != nil {
 		return queueProblem(err)
@@ -113,6 +113,7 @@ func (r *role) countUnclaimed() int {
 // withdraw adds its counts to done. The backlog of a copied directory goes first, because it would refill the queues.
 func (r *role) withdraw(ctx context.Context, req httpapi.Withdrawal, done *httpapi.Withdrawn) (notes []message.Text, _ error) {
 	queued := delivery.Withdrawal{Cluster: fsm.ClusterName(req.Cluster), Matches: req.Matches, Before: req.Before, DryRun: req.DryRun}
+	queued.Running = req.Running
 	if r.copying != nil {
 		if diskguard.IsStalled(r.copying.Monitor()) {
 			return nil, diskguard.ErrStalled
@@ -133,6 +134,7 @@ func (r *role) withdraw(ctx context.Context, req httpapi.Withdrawal, done *httpa
 	done.Unsent += result.Unsent
 	done.Waiting += result.Waiting
 	done.Deferred += result.Deferred
+	done.Stopped += result.Stopped
 	done.Running += result.Running
 	done.Failed += result.Failed
 	done.Left += result.Left

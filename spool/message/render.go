@@ -42,6 +42,7 @@ type Names interface {
 	OfQueue(queue string) string  // "" if it is unknown
 	Argument(id string) string    // id if it has no unambiguous name
 	RunsWindows(node string) bool // false if it is unknown
+	Host(node string) string      // "" unless the node is a worker with a generated name
 }
 
 // Place is a node that shows conditions to an operator. The zero value is an unknown node.
@@ -55,7 +56,7 @@ type Place struct {
 	ConfigFile string // completes the commands that read the configuration; may be empty
 	// IsDefaultConfig reports that commands find ConfigFile without --config.
 	IsDefaultConfig bool
-	// Names is called only for a text that names a collector. It may be nil.
+	// Names is called only for a text that names a collector, a site or another node. It may be nil.
 	Names func() Names
 	// Accepts reports whether a site runs a command that a member forwards to it. nil accepts none.
 	Accepts func(Command) bool
@@ -65,7 +66,8 @@ type Place struct {
 // A Detail without a Node belongs to p. The structure can be rendered again at any other place.
 //
 // A command for another node gets --node or --site if p can forward it. Otherwise "on NODE" follows it.
-// Another node's local remedy without commands begins with "on NODE: ".
+// Another node's local remedy without commands begins with "on NODE: ". A worker's host follows its first mention in
+// the reason, and in the remedy.
 func (p Place) Render(d Detail) (reason, remedy string, _ Detail) {
 	if d.Node == "" {
 		d = p.adopt(d)
@@ -76,7 +78,7 @@ func (p Place) Render(d Detail) (reason, remedy string, _ Detail) {
 	reason = r.format(d.Reason)
 	remedy = r.format(d.Remedy)
 	if d.Local && !r.isOwn() && remedy != "" && d.Remedy.Steps() == nil {
-		remedy = "on " + d.Node + ": " + remedy
+		remedy = "on " + d.Node + r.hostOf(d.Node) + ": " + remedy
 	}
 	return reason, remedy, d
 }
@@ -182,6 +184,7 @@ func (r renderer) argumentName(s Subject) string {
 
 func (r renderer) format(t Text) string {
 	var b strings.Builder
+	var named []string
 	for _, part := range t {
 		switch s := part.Subject; {
 		case part.Step != nil:
@@ -193,8 +196,51 @@ func (r renderer) format(t Text) string {
 		default:
 			b.WriteString(cmp.Or(ShortName(s.Name), s.ID))
 		}
+		if node := r.nodeOf(part); node != "" && !slices.Contains(named, node) {
+			named = append(named, node)
+			b.WriteString(r.hostOf(node))
+		}
 	}
 	return b.String()
+}
+
+// nodeOf returns the node that a part names, or "". For a step, that is where it runs, or else what it acts on.
+func (r renderer) nodeOf(part Part) string {
+	c := part.Step
+	switch {
+	case part.Subject != nil:
+		return r.nodeOfSubject(*part.Subject)
+	case c == nil:
+		return ""
+	case c.Collector != nil, c.isLocal() && !r.isOwn():
+		return c.Node
+	case len(c.Args) > 0:
+		return r.nodeOfSubject(c.Args[0])
+	}
+	return ""
+}
+
+func (r renderer) nodeOfSubject(s Subject) string {
+	switch {
+	case s.Kind == KindSite:
+		return s.ID
+	case s.Kind == KindNode:
+		return r.origin.Node
+	case r.name(s) == "":
+		return ""
+	}
+	return r.reader.Names().Node(s.ID[strings.IndexByte(s.ID, '@')+1:])
+}
+
+// hostOf returns the words that follow the name of a worker, or "" for any other node.
+func (r renderer) hostOf(node string) string {
+	if r.reader.Names == nil || node == r.reader.Node {
+		return ""
+	}
+	if host := r.reader.Names().Host(node); host != "" {
+		return " (host " + host + ")"
+	}
+	return ""
 }
 
 // quoted returns a command between backticks, in the form of the system on which it is typed.

@@ -1,7 +1,8 @@
 // The progress of outboxes and copied directories. The wording follows `bucket-relay status`.
 
-import { badge, el, setChildren, when } from './dom.js';
+import { badge, el, setChildren, syncList, when } from './dom.js';
 import { backlog, count, duration, files, join, number, size, speed } from './format.js';
+import { RunningJobs } from './jobs.js';
 import { PagedList } from './list.js';
 import { state } from './state.js';
 
@@ -17,19 +18,27 @@ const LEFT_OUT = new Map(Object.entries({
 
 // directoryList hides its card while the network has no outbox.
 export function directoryList(card) {
+  let shown = [];
+  const draw = (e, d) => drawDirectory(e, d, jobs.of(d));
+  const jobs = new RunningJobs(() => syncList(list.rows, shown, list.id, list.make, draw));
   const list = new PagedList({
-    query: () => ({ list: 'directories', filter: state.filter }), id: (d) => d.id, make: () => el('div', { className: 'directory' }), update: drawDirectory,
-    order: ', unfinished first', received({ total }) { card.hidden = !total && !state.filter; },
+    query: () => ({ list: 'directories', filter: state.filter }), id: (d) => d.id, make: () => el('div', { className: 'directory' }), update: draw,
+    order: ', unfinished first',
+    received({ total, rows }) {
+      card.hidden = !total && !state.filter;
+      shown = rows;
+      jobs.load(rows);
+    },
   });
   card.append(list.element);
   return list;
 }
 
-function drawDirectory(e, d) {
+function drawDirectory(e, d, jobs) {
   const title = el('p', { className: 'description' }, el('b', {}, d.path || d.name), !state.view.site && el('span', { className: 'soft' }, `on ${d.node}`),
     d.workers && el('a', { href: '#sites' }, count(d.workers, 'worker')), d.path && handling(d.copied), d.status !== 'ok' && badge(d.status));
   const age = d.reported && el('p', { className: 'soft age' }, 'reported ', when(d.reported), ...(Date.parse(d.last_contact) > Date.parse(d.reported) ? [', last contact ', when(d.last_contact)] : []));
-  setChildren(e, el('div', {}, title, age), progress(d) || el('p', { className: 'soft' }, join(backlog(d.files) || 'no files queued', 'progress is not reported')));
+  setChildren(e, el('div', {}, title, age), progress(d) || el('p', { className: 'soft' }, join(backlog(d.files) || 'no files queued', 'progress is not reported')), jobs);
 }
 
 function handling(isCopied) {

@@ -235,6 +235,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.FixedOptions = maps.Clone(r.FixedOptions)
 	s.AppliesSendOptions = r.AppliesSendOptions
 	s.Windows = r.Windows
+	s.Host = r.Host
 	s.Retained = r.Retained.After(now.Sub(r.At))
 	s.OwnOptions = maps.Clone(r.OwnOptions)
 	if r.Files > 0 {

@@ -256,7 +256,7 @@ func sameNode(a, b httpapi.SiteReport) bool {
 	sameIdentity := a.Name == b.Name && a.Version == b.Version && a.Windows == b.Windows
 	sameRevocations := slices.Equal(a.UnlistedRevocations, b.UnlistedRevocations)
 	sameTokens := a.StoredKey == b.StoredKey && a.FallbackExpires.Equal(b.FallbackExpires) && sameRevocations
-	return sameIdentity && sameTokens && reflect.DeepEqual(a.Reach, b.Reach)
+	return sameIdentity && a.Host == b.Host && sameTokens && reflect.DeepEqual(a.Reach, b.Reach)
 }
 
 // sameManagement compares what the site accepts from the network, and where it deviates from its token.

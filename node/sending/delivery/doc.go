@@ -68,7 +68,7 @@
 // A follow-up is a request that a collector has yet to confirm. It deletes or restores the collector's copy of a file.
 //
 // A job is a retained file as an operator sees it (jobs.go). A discard is the request that deletes a job at its holder.
-// A cache is a worker of the command work.
+// A watch asks the holders what they are running (job_watch.go). A cache is a worker of the command work.
 //
 // A lead is a retained file whose state has just changed. The next query asks for its neighbors.
 //

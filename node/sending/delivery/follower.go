@@ -36,9 +36,10 @@ const (
 type Following struct {
 	Reporting Reporting
 	// Unreporting names the collectors that have got files, and report no outcomes.
-	Unreporting []message.Text
-	Discarded   int // by operators at the collectors, since the Follower began
-	Held        HeldFile
+	Unreporting  []message.Text
+	Discarded    int // by operators at the collectors, since the Follower began
+	Held         HeldFile
+	FirstFailure FailedAttempt
 }
 
 // HeldFile is a file whose command has succeeded, and whose result has not passed the next stage. The zero value stands
@@ -63,6 +64,7 @@ type Follower struct {
 	reports map[*queue]bool // for the collectors that have responded
 	isAsked bool            // all collectors have responded
 	held    HeldFile
+	failure FailedAttempt
 }
 
 // Follow starts a Follower. The caller must close it.
@@ -86,6 +88,7 @@ func (u *Uploader) Follow() *Follower {
 		defer u.followers.Add(-1)
 		var wg sync.WaitGroup
 		wg.Go(func() { f.askLoop(ctx) })
+		wg.Go(func() { f.findFailure(ctx) })
 		f.heldLoop(ctx)
 		wg.Wait()
 	}()
@@ -117,11 +120,10 @@ func (f *Follower) HasEnded(b *outbox.Barrier) (hasEnded, hasFailures bool) {
 func (f *Follower) State() Following {
 	finished, discarded := f.uploader.countOutcomes()
 	hasRetained := finished > f.finished || f.uploader.outbox.Stats().Retained > 0
-	routes := f.uploader.routes()
-	invitesWorkers := slices.ContainsFunc(routes.Selectable(), routes.Table.InvitesWorkers)
+	invitesWorkers := f.uploader.InvitesWorkers()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := Following{Discarded: int(discarded - f.discarded), Held: f.held}
+	s := Following{Discarded: int(discarded - f.discarded), Held: f.held, FirstFailure: f.failure}
 	reportsAny := false
 	for q, reports := range f.reports {
 		reportsAny = reportsAny || reports
@@ -175,6 +177,15 @@ func (f *Follower) ask(ctx context.Context) (isDecided bool) {
 	return f.isAsked || slices.ContainsFunc(collectors, func(at *jobsAt) bool { return reports[at.collector] })
 }
 
+// findFailure ends with the first failed attempt.
+func (f *Follower) findFailure(ctx context.Context) {
+	search := failureSearch{uploader: f.uploader, since: f.began.Add(-recentFailure)}
+	found := search.run(ctx)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.failure = found
+}
+
 // heldLoop looks for a held file while no file finishes. Only a file that two searches in a row find counts, because
 // every result is on its way for a moment.
 func (f *Follower) heldLoop(ctx context.Context) {
@@ -203,14 +214,7 @@ func (f *Follower) heldLoop(ctx context.Context) {
 
 // findHeld asks each holder about its oldest unfinished files. It returns the first held file by name.
 func (f *Follower) findHeld(ctx context.Context) (first HeldFile) {
-	selected := map[*holder]int{}
-	all := selectJobs(f.uploader.allQueues(), func(h *holder, file *retainedFile) bool {
-		if file.state().State == spool.ProcessingFailed || selected[h] == spool.MaxJobs {
-			return false
-		}
-		selected[h]++
-		return true
-	})
+	all := f.uploader.selectUnfinished(spool.MaxJobs)
 	var mu sync.Mutex
 	_ = forEachCollector(all, func(at *jobsAt) error {
 		for _, b := range at.batches {

@@ -23,6 +23,7 @@ type Withdrawal struct {
 	Matches func(name string) bool
 	Before  time.Time // files that are claimed later stay; zero for no limit
 	DryRun  bool
+	Running bool                   // the running attempts are terminated
 	Selects func(outbox.Item) bool // narrows Matches, except in a dry run; may be nil, and must not block
 }
 
@@ -32,9 +33,10 @@ type Withdrawn struct {
 	Waiting int // dropped at their collectors
 	// Deferred counts the files that the sender has dropped, and whose collectors have not responded yet.
 	Deferred int
+	Stopped  int // were running, and their consumers have been ordered to terminate them
 	Running  int // stay retained until they finish, and their results have left
 	Failed   int // stay retained, because they are dead letters
-	Left     int // wait at their collectors, and could not be dropped
+	Left     int // could not be dropped or stopped at their collectors
 	// Notes explains Deferred and Left.
 	Notes []message.Text
 }
@@ -44,8 +46,9 @@ type withdrawer struct {
 	Withdrawal
 	uploader *Uploader
 
-	mu     sync.Mutex // guards result while collectors are asked
-	result Withdrawn
+	mu      sync.Mutex // guards the fields below while collectors are asked
+	result  Withdrawn
+	stopped map[*retainedFile]bool // they count once, although a later pass finds them in another state
 }
 
 // KnowsCluster reports whether the table has a cluster, or the outbox has a queue for it.
@@ -62,7 +65,7 @@ func (u *Uploader) Withdraw(ctx context.Context, w Withdrawal) (Withdrawn, error
 		return Withdrawn{}, err
 	}
 	defer leave()
-	run := &withdrawer{Withdrawal: w, uploader: u}
+	run := &withdrawer{Withdrawal: w, uploader: u, stopped: map[*retainedFile]bool{}}
 	if w.DryRun {
 		err = run.count(ctx)
 	} else {
@@ -194,8 +197,50 @@ func (w *withdrawer) withdrawBatch(ctx context.Context, at *jobsAt, b *jobBatch)
 		}
 	}
 	b.change(running, job.Job.Cancel)
+	for i, isStopped := range w.stop(ctx, at, b.idsOf(b.files), jobs) {
+		if isStopped {
+			w.recordStop(b.files[i])
+		}
+	}
 	_, err := b.drop(ctx, w.classify(at, b.files, jobs))
 	return err
+}
+
+// stop terminates the running attempts among jobs if the withdrawal includes them, and reports for each job whether it has
+// done so. It must follow [spool.JobCancel], because a free slot would begin the next job.
+func (w *withdrawer) stop(ctx context.Context, at *jobsAt, ids []spool.ID, jobs []spool.Job) (isStopped []bool) {
+	isStopped = make([]bool, len(jobs))
+	isRunning := func(j spool.Job) bool { return j.State == spool.ProcessingRunning }
+	if !w.Running || !slices.ContainsFunc(jobs, isRunning) {
+		return isStopped
+	}
+	stopping := newJobsAt(at.collector) // a collector that declines the action still cancels further batches
+	reports := stopping.act(ctx, spool.JobStop, ids)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i, j := range jobs {
+		switch {
+		case !isRunning(j):
+		case reports == nil && !stopping.isOlder():
+			w.noteLocked(message.Format("%s, so its running jobs may finish; repeat the command", stopping.problem()))
+		case reports == nil, isRunning(reports[i]) && reports[i].Attempt.Number == 0:
+			w.noteLocked(message.Format("%s or its `each` runs version 0.11.0, which cannot end a running job; stop the job there", at.name()))
+		case isRunning(reports[i]):
+			isStopped[i] = true
+		default: // the attempt has just ended
+			jobs[i] = reports[i]
+		}
+	}
+	return isStopped
+}
+
+func (w *withdrawer) recordStop(f *retainedFile) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopped[f] {
+		w.stopped[f] = true
+		w.result.Stopped++
+	}
 }
 
 // isInProgress reports whether a job is running, or has results that are on their way.
@@ -217,7 +262,13 @@ func (w *withdrawer) classify(at *jobsAt, files []*retainedFile, jobs []spool.Jo
 		return files
 	}
 	for i, job := range jobs {
+		isToStop := w.Running && job.State == spool.ProcessingRunning
 		switch {
+		case w.stopped[files[i]]: // the next query drops it
+		case isToStop && w.DryRun:
+			r.Stopped++
+		case isToStop:
+			r.Left++
 		case isGone(job.State), w.DryRun && job.State == spool.ProcessingPending:
 			r.Waiting++
 			dropped = append(dropped, files[i])
@@ -251,7 +302,7 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 				stay = append(stay, it)
 			}
 		}
-		running, failed := w.discardInDoubt(ctx, h.queue, selected, asked)
+		begun, failed := w.discardInDoubt(ctx, h.queue, selected, asked)
 		selected = slices.DeleteFunc(selected, func(it outbox.Item) bool {
 			if failed[it.ID] {
 				stay = append(stay, it)
@@ -263,8 +314,7 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 			selected[i].Released = false // it counts as discarded, even if it has had a receipt
 		}
 		dropped, left, err := w.uploader.dropItems(ctx, h.files, selected)
-		w.result.Unsent += max(0, dropped-running)
-		w.result.Running += running
+		w.result.Unsent += max(0, dropped-begun)
 		stay = append(stay, left...)
 		if err != nil {
 			return err
@@ -272,12 +322,12 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 	}
 }
 
-// discardInDoubt has files without a receipt deleted wherever they may be, and returns how many of them are running and which
-// have failed. After a restart, all files of a queue are such files until their receipts are recalled.
+// discardInDoubt has files without a receipt deleted wherever they may be, and counts those in progress. It returns their
+// number, and which files have failed. After a restart, all files of a queue are such files until their receipts are recalled.
 // q is nil for an unassigned queue.
 func (w *withdrawer) discardInDoubt(
 	ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt,
-) (running int, failed map[spool.ID]bool) {
+) (begun int, failed map[spool.ID]bool) {
 	if q == nil {
 		return 0, nil
 	}
@@ -295,16 +345,25 @@ func (w *withdrawer) discardInDoubt(
 		}
 		at := cmp.Or(asked[collector], newJobsAt(collector))
 		asked[collector] = at
-		for i, report := range at.actOrDefer(ctx, spool.JobCancel, ids) {
-			switch report.State {
-			case spool.ProcessingRunning, spool.ProcessingOutputPending:
-				running++
-			case spool.ProcessingFailed:
+		jobs := at.actOrDefer(ctx, spool.JobCancel, ids)
+		isStopped := w.stop(ctx, at, ids, jobs)
+		for i, report := range jobs {
+			if isInProgress(report.State) {
+				begun++
+			}
+			switch {
+			case isStopped[i]:
+				w.result.Stopped++
+			case w.Running && report.State == spool.ProcessingRunning:
+				w.result.Left++
+			case isInProgress(report.State):
+				w.result.Running++
+			case report.State == spool.ProcessingFailed:
 				failed[ownIDs[i]] = true
 			}
 		}
 	}
-	return running, failed
+	return begun, failed
 }
 
 // mayBeAt reports whether a collector may have a file of the queue q that has no receipt.

@@ -112,6 +112,7 @@ func TestUploadAgesOnlyWithoutProgress(t *testing.T) {
 		if err := errors.Join(err, sentErr, claimErr, s.sent.open(sent)); err != nil {
 			t.Fatal(err)
 		}
+		r.claimJob(in)
 		res := r.attempt(in)
 		r.tracker.Close()
 		if err := s.close(); err != nil || res.Outcome != Done {

@@ -25,7 +25,7 @@ const (
 	DeadLettered Outcome = "set-aside" // the file is a dead letter
 	PutBack      Outcome = "put-back"  // the runner is stopping; the attempt does not count
 	Gone         Outcome = "gone"      // the command failed and its input no longer exists
-	Abandoned    Outcome = "abandoned" // the sender has had the input deleted; only with Config.Cache
+	Abandoned    Outcome = "abandoned" // the sender has had the input deleted
 )
 
 // Result describes a finished attempt.
@@ -113,6 +113,8 @@ func (r *runner) attempt(in *input) Result {
 	var v verdict
 	var end commandResult
 	var settled bool
+	endReport := r.attempts.begin(in, log)
+	defer func() { endReport(end, res) }()
 	if r.cfg.To == nil {
 		v, end = r.runFor(in, log, &res)
 		if v == verdictBlocked && end.ran {

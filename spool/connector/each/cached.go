@@ -45,7 +45,8 @@ func (r *runner) attemptJob(in *input) Result {
 	return res
 }
 
-func (in *input) isAbandoned() bool { return in.run != nil && in.run.IsAbandoned() }
+// isAbandoned reports whether the sender has ordered the deletion of the input. Without a cache, only [Stop] does that.
+func (in *input) isAbandoned() bool { return in.isStopped() || (in.run != nil && in.run.IsAbandoned()) }
 
 // recordRun reports to the cache how an unsuccessful attempt has ended. It must precede the move of the input, because the
 // sender may withdraw the job right afterwards.
@@ -72,6 +73,9 @@ func (in *input) recordRun(v verdict, end commandResult, log *command.Log, res R
 
 // removeAbandoned durably removes an input without a record of success.
 func (s *store) removeAbandoned(in *input) error {
+	if s.cache == nil {
+		return s.removeStopped(in)
+	}
 	in.closeOriginal()
 	if err := errors.Join(in.removeSavedTag(), in.dir.Sync()); err != nil { // recovery would take the input for lost
 		return err

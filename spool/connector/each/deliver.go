@@ -34,7 +34,7 @@ const (
 // send is the attempt of a runner that has a destination. It returns the fingerprint of the file,
 // which stays locked until finishSending.
 func (r *runner) send(in *input, res *Result) (v verdict, end commandResult, fingerprint string) {
-	ctx := r.kill
+	ctx := in.kill
 	if r.cfg.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, r.cfg.Timeout)
@@ -49,7 +49,7 @@ func (r *runner) send(in *input, res *Result) (v verdict, end commandResult, fin
 		return verdictDone, end, fingerprint
 	case end.cause == remote.Rejected || end.cause == remote.InDoubt: // even after a timeout, a file in doubt must not be repeated
 		return verdictRejected, end, fingerprint
-	case ctx.Err() != nil && r.kill.Err() == nil:
+	case ctx.Err() != nil && in.kill.Err() == nil:
 		res.timedOut = true
 		res.failure = &remote.Failure{Reason: fmt.Sprintf("the upload did not finish within --timeout %s", r.cfg.Timeout), Remedy: "check the server and the link, or raise --timeout"}
 		return verdictFailed, commandResult{err: errors.New(res.failure.Reason), timeout: true}, fingerprint

@@ -56,7 +56,7 @@
 // substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names,
 // and pending.go the files that are running or wait for their outputs. results_failed.go fails an input whose output has failed.
 //
-// cached.go has what differs for `bucket-relay work`.
+// attempts.go lets a sender watch and stop the running attempts. cached.go has what differs for `bucket-relay work`.
 //
 // # On disk
 //
@@ -72,6 +72,8 @@
 //	  activity                    its [connector.Activity] in the same form: the running attempts and their last progress;
 //	                              written when the first attempt starts and then every minute, and removed at the end
 //	  served                      the [Tally] in the same form; it outlasts the process, until [Retire] removes it
+//	  attempts                    its [Attempts] as JSON; written at most every second while tracked files run
+//	  stop/<tracking id>          an empty file: the node's order to end the running attempt of that file
 //	  chain                       its [ChainStatus] in the same form, if that has been non-zero
 //	  unsent                      its [UnsentResults] in the same form
 //	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line;
@@ -140,7 +142,7 @@
 //	(empty)              pending; durable before the file leaves try/ without success, and before a dead letter is retried
 //	failed <code>        durable before the file becomes a dead letter; <code> is the Code of its [Why]
 //	changed              failed, but the next query makes the inbox forget the file, so that its sender delivers it again
-//	discarded            durable before a dead letter is removed; expires after 30 days
+//	discarded            durable before a dead letter or a stopped input is removed; expires after 30 days
 //	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1, and that of each
 //	                     link in <tracking id>.more
 //	lost <directory>     the same, but failed for as long as that link is missing

@@ -273,7 +273,7 @@ func (o *orderedInbox) record(res Result) {
 		return
 	}
 	switch res.Outcome {
-	case Done, Gone:
+	case Done, Gone, Abandoned:
 		delete(o.senders, f.name)
 	case DeadLettered:
 		delete(o.senders, f.name)

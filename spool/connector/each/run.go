@@ -46,6 +46,7 @@ type runner struct {
 	failed    *failedFiles
 	chain     *chain
 	unsent    *unsentWatch
+	attempts  *attemptReporter
 	slots     slots
 	scratches atomic.Int64 // counts the scratch directories
 
@@ -173,6 +174,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	r.status.reset()
 	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
 	r.unsent = &unsentWatch{journal: s.each, outbox: cfg.Out, seams: cfg.seams, reportError: r.reportError}
+	r.attempts = newAttemptReporter(s.each, r.reportError)
 	r.failed = newFailedFiles()
 	if cfg.To != nil {
 		r.check = neverChecked
@@ -261,11 +263,12 @@ func (r *runner) reopen(why error) *runner {
 	return nil
 }
 
-// followOutputs starts the loops that watch the published outputs. They outlast r.ctx, and end with a call to stop.
+// followOutputs starts the loops that watch the attempts and their outputs. They outlast r.ctx, and end with a call to stop.
 func (r *runner) followOutputs() (stop func()) {
 	following, cancel := context.WithCancel(context.WithoutCancel(r.ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { r.chain.followLoop(following) })
+	wg.Go(func() { r.attempts.reportLoop(following) })
 	if r.cfg.Out != "" {
 		wg.Go(func() { r.chain.cleanLoop(following, r.cfg.Out) })
 	}

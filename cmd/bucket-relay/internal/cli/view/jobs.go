@@ -1,8 +1,13 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
+	"io"
+	"strconv"
+	"strings"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
@@ -16,6 +21,62 @@ func Jobs(j httpapi.Jobs) string {
 		text += ", " + jobRate(j.PerS)
 	}
 	return text + pace(httpapi.Account{LeftS: j.LeftS})
+}
+
+// PrintRunning prints a table of running jobs, unless there are none.
+func PrintRunning(w io.Writer, jobs []httpapi.RunningJob) {
+	t := console.NewTable("FILE", "WORKER", "HOST", "RUNNING", "ATTEMPT", "LAST OUTPUT")
+	for _, j := range jobs {
+		running := "-"
+		attempt := "-"
+		if j.Attempt > 0 {
+			running = console.Age(console.Seconds(j.RunningS))
+			attempt = strconv.Itoa(j.Attempt)
+		}
+		t.Add(j.Name, j.Worker, cmp.Or(j.Host, "-"), running, attempt, cmp.Or(j.LastOutput, "-"))
+	}
+	if !t.Empty() {
+		t.Print(w)
+	}
+}
+
+// UnknownJobs names a worker that has not reported its jobs, as in "farm-518f09f0 (host laptop) has 2 jobs, and does not respond".
+func UnknownJobs(u httpapi.UnknownJobs) string {
+	worker := u.Worker
+	if u.Host != "" {
+		worker += " (host " + u.Host + ")"
+	}
+	return console.Printable(fmt.Sprintf("%s has %s, and %s", worker, console.Count(u.Jobs, "job", "jobs"), u.Reason))
+}
+
+// JobCounts sums up a list, as in "2 running, 37 waiting, 1 failed, 13 done; about 4h left".
+func JobCounts(list httpapi.JobList) string {
+	text := fmt.Sprintf("%d running", len(list.Running))
+	if list.Sending > 0 {
+		text += fmt.Sprintf(", %d sending results", list.Sending)
+	}
+	unknown := 0
+	for _, u := range list.Unknown {
+		unknown += u.Jobs
+	}
+	if unknown > 0 {
+		text += fmt.Sprintf(", %d unknown", unknown)
+	}
+	text += fmt.Sprintf(", %d waiting, %d failed, %d done", list.Waiting, list.Failed, list.Done)
+	return text + strings.Replace(pace(httpapi.Account{LeftS: list.LeftS}), ",", ";", 1)
+}
+
+// FailedAttempt describes a failed attempt, followed by the last lines of its output.
+func FailedAttempt(f httpapi.FailedAttempt) (lines []string) {
+	attempt := "an attempt"
+	if f.Attempt > 0 {
+		attempt = fmt.Sprintf("attempt %d", f.Attempt)
+	}
+	lines = []string{console.Printable(fmt.Sprintf("%s for %s has failed at %s: %s", attempt, f.Name, f.Inbox, f.Reason))}
+	for _, line := range outputLines(f.Output, false) {
+		lines = append(lines, "    | "+console.Printable(line))
+	}
+	return lines
 }
 
 // jobRate uses the shortest unit of time in which a job ends.

@@ -321,6 +321,8 @@ func resultText(r each.Result) string {
 			text += ", or 'bucket-relay dead ls --workers' on its sender"
 		}
 		return text
+	case each.Abandoned:
+		return text + "its sender has cancelled the job"
 	case each.Gone:
 		return text + console.Printable(r.Why) + "; the file no longer exists and cannot be retried"
 	}

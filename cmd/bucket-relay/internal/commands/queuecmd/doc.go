@@ -1,2 +1,2 @@
-// Package queuecmd has the commands that change what a node sends: queue, dead, pause, resume and resend.
+// Package queuecmd has the commands that show and change what a node sends: jobs, queue, dead, pause, resume and resend.
 package queuecmd

@@ -21,12 +21,17 @@ and the files that wait at workers or other inboxes with 'processed'. Running
 jobs finish, and failed jobs stay. It needs no worker. A copied file is sent
 again only after a 'resend' or a change of its content. An inbox that is off
 drops its files when it returns. A consumer other than 'work' may begin some
-before that. The exit code is 1 if waiting files remain.`
+before that. The exit code is 1 if waiting files remain.
+
+With --running, the workers also terminate the running attempts, and publish
+none of their results. A job whose command has already succeeded still finishes.
+The exit code is 1 if an attempt cannot be ended, as at version 0.11.0.`
 
 // cancelFlags are the flags with which queue drop cancels the jobs for a cluster.
 type cancelFlags struct {
-	isSet bool
-	name  string
+	isSet   bool
+	name    string
+	running bool
 }
 
 func (f *cancelFlags) register(cmd *cobra.Command) {
@@ -34,6 +39,7 @@ func (f *cancelFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "the same as --cancel")
 	_ = cmd.Flags().MarkHidden("withdraw") // accepted for scripts written for version 0.11.0
 	cmd.Flags().StringVar(&f.name, "name", "", "with --cancel, select files whose names match this pattern, such as '*.avi', or '*/*.avi' in subdirectories")
+	cmd.Flags().BoolVar(&f.running, "running", false, "with --cancel, also end the running attempts")
 	cli.NoCompletion(cmd, "name")
 }
 
@@ -49,6 +55,9 @@ func (q *queueChange) cancel(ctx context.Context, c *cli.Call, req httpapi.Withd
 	req.DryRun = isDryRun || !q.confirmed
 	node := c.Node.QueuesAt(q.node)
 	done, err := node.Withdraw(ctx, req)
+	if req.Running && errors.Is(err, httpapi.ErrBadBody) {
+		return fmt.Errorf("%w; --running needs a node of version 0.12.0 or later", err)
+	}
 	if err != nil {
 		return explainMissingRoute(err, "--cancel")
 	}
@@ -67,21 +76,30 @@ func (q *queueChange) cancel(ctx context.Context, c *cli.Call, req httpapi.Withd
 		}
 		done.Unclaimed = unclaimed
 	}
-	err = cli.Show(c, done, nil, func(w io.Writer, done httpapi.Withdrawn) { printCancelled(w, done, isDryRun) })
+	err = cli.Show(c, done, nil, func(w io.Writer, done httpapi.Withdrawn) { printCancelled(w, req, done, isDryRun) })
 	warnOfRemaining(c, done)
 	return cli.FailUnless(done.Left == 0 || isDryRun, err)
 }
 
-func printCancelled(w io.Writer, done httpapi.Withdrawn, isDryRun bool) {
+func printCancelled(w io.Writer, req httpapi.Withdrawal, done httpapi.Withdrawn, isDryRun bool) {
 	text := console.Count(done.Files(), "file", "files") + " dropped permanently"
 	if isDryRun {
 		text = "this would drop " + console.Count(done.Files(), "file", "files")
 	}
 	text += fmt.Sprintf(": %d unsent, %d at workers", done.Unsent, done.Waiting)
+	if done.Stopped > 0 {
+		text += fmt.Sprintf(", %d running", done.Stopped)
+	}
 	if done.Deferred > 0 {
 		text += fmt.Sprintf(", %d at workers that do not respond", done.Deferred)
 	}
-	fmt.Fprintf(w, "%s; %s running and will finish\n", text, console.Count(done.Running, "is", "are"))
+	switch {
+	case !req.Running:
+		text += fmt.Sprintf("; %s running and will finish", console.Count(done.Running, "is", "are"))
+	case done.Running > 0:
+		text += fmt.Sprintf("; %s succeeded and will finish", console.Count(done.Running, "has", "have"))
+	}
+	fmt.Fprintln(w, text)
 }
 
 // warnOfRemaining names the files that stay.

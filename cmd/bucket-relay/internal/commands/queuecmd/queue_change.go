@@ -72,7 +72,7 @@ Files that have already failed over to a working inbox are not moved.
 
 func newQueueDrop() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "drop QUEUE [--yes] | CLUSTER --cancel [--yes]",
+		Use:   "drop QUEUE [--yes] | CLUSTER --cancel [--running] [--yes]",
 		Short: "Discard a queue's files permanently",
 		Long: `Discard the files of a queue, so that its collector never receives them. Other
 collectors that are waiting for the same files still receive them. A file that
@@ -129,7 +129,12 @@ func (q *queueChange) command(cmd *cobra.Command) *cobra.Command {
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		q.node = *node
 		if q.cancelling.isSet {
-			return q.cancel(ctx, c, httpapi.Withdrawal{Cluster: c.Args[0], Spool: *outbox, Name: q.cancelling.name, DryRun: *dryRun})
+			req := httpapi.Withdrawal{Cluster: c.Args[0], Spool: *outbox, Name: q.cancelling.name, DryRun: *dryRun}
+			req.Running = q.cancelling.running
+			return q.cancel(ctx, c, req)
+		}
+		if q.cancelling.running {
+			return cli.Usage(errors.New("--running requires --cancel"))
 		}
 		if cmd.Flags().Changed("name") {
 			return cli.Usage(errors.New("--name requires --cancel"))

@@ -28,6 +28,9 @@ type directoryStatus struct {
 	LeftOut      []httpapi.LeftOut `json:"left_out,omitempty"`
 	LastFile     *time.Time        `json:"last_file,omitempty"` // see httpapi.InboxCounts
 	Work         *httpapi.Work     `json:"work,omitempty"`
+	// Running and UnknownJobs are as in httpapi.JobList.
+	Running     []httpapi.RunningJob  `json:"running,omitempty"`
+	UnknownJobs []httpapi.UnknownJobs `json:"unknown_jobs,omitempty"`
 
 	spool httpapi.Spool
 }
@@ -86,6 +89,7 @@ func (d directoryStatus) print(out lines) {
 	if d.Account != nil && d.Account.Jobs.Files() > 0 {
 		out.add("", "jobs: "+view.Jobs(d.Account.Jobs))
 	}
+	d.printJobs(out)
 	d.printWaiting(out)
 	out.add("", view.LeftOut(d.LeftOut, out.remedies))
 }

@@ -35,7 +35,8 @@ copied directory is in one of four states:
   left out   The entry is not sent, such as a hidden file.
 
 The figures are from the last scan. 'bucket-relay wait' scans now, and waits
-until the files have arrived.
+until the files have arrived. The first running jobs follow their directory, and
+'bucket-relay jobs' lists all.
 
 The status is the worst status of the node's outboxes, its inboxes, its
 network and the files that its setting expect describes:
@@ -125,6 +126,7 @@ func completeStatus(ctx context.Context, c *cli.Call, status httpapi.Status) sta
 	for _, s := range view.InDisplayOrder(spools.Spools) {
 		r.Directories = append(r.Directories, newDirectoryStatus(s))
 	}
+	addJobs(ctx, c, r.Directories)
 	return r
 }
 

@@ -13,7 +13,8 @@ import (
 
 const processedHelp = `With --processed, wait until each file is processed or has failed, and list the
 failures. The exit code is 0 only if none has failed or is discarded meanwhile.
-An entry that cannot be sent has failed.
+An entry that cannot be sent has failed. The first failed attempt is shown at
+once, although its job may still succeed.
 The inboxes need the option 'worker' or 'processed'. A file of 'each --out' is
 processed when its result has arrived at the next stage, so in a chain the
 command waits for the last stage. It names a file whose result is held there,
@@ -28,6 +29,9 @@ func (w *waiting) showJobs(state httpapi.Waited) {
 	earlier := 0
 	for _, d := range state.Directories {
 		w.showHeld(d)
+		if !state.Done { // otherwise the list of failures follows
+			w.showFirstFailure(d)
+		}
 		jobs := jobsOf(d.Account)
 		sum.Done += jobs.Done
 		sum.ToGo += jobs.ToGo
@@ -57,6 +61,16 @@ func (w *waiting) showHeld(d httpapi.WaitedDirectory) {
 	held := d.Processing.Held
 	reason := fmt.Sprintf("%s has succeeded at %s, but its result is held at a later stage", held.Name, held.Inbox)
 	w.showOnce(d.Path, httpapi.ListedProblem{Reason: reason, Remedy: held.Remedy})
+}
+
+func (w *waiting) showFirstFailure(d httpapi.WaitedDirectory) {
+	const topic = "first failure"
+	if d.Processing == nil || d.Processing.FirstFailure == nil || w.shown[d.Path+topic] {
+		return
+	}
+	w.shown[d.Path+topic] = true
+	lines := view.FailedAttempt(*d.Processing.FirstFailure)
+	w.line.Above(w.Stderr, console.Printable(d.Path)+": "+strings.Join(lines, "\n"))
 }
 
 // listFailures returns the first files of the directories that have failed at their consumers, and the number of all.

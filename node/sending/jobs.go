@@ -1,0 +1,101 @@
+package sending
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+)
+
+// serveJobs lists the running jobs of all outboxes. It never waits for a disk.
+func (o *Outboxes) serveJobs(w http.ResponseWriter, r *admin.Request) error {
+	timeout, err := jobsTimeout(r)
+	if err != nil {
+		return err
+	}
+	roles := o.dirs.roles()
+	watched := make([][]delivery.Watched, len(roles))
+	var wg sync.WaitGroup
+	for i, box := range roles {
+		wg.Go(func() {
+			watched[i], _ = box.uploader.Watch(r.Context(), timeout) // an outbox that has just closed has no jobs
+		})
+	}
+	wg.Wait()
+
+	list := jobList{JobList: httpapi.JobList{Running: []httpapi.RunningJob{}}, names: o.node.Catalog().CollectorNames}
+	for _, v := range o.dirs.views() {
+		if i := slices.Index(roles, v.role); i >= 0 {
+			list.add(v.role, o.statusOf(v).Account.Account, watched[i])
+		}
+	}
+	list.sort()
+	return admin.WriteJSON(w, list.JobList)
+}
+
+func jobsTimeout(r *admin.Request) (time.Duration, error) {
+	q, err := r.Query()
+	if err != nil || !q.Has("timeout") {
+		return httpapi.DefaultJobsTimeout, err
+	}
+	timeout, err := httpapi.ParseDuration(q.Get("timeout"))
+	if err != nil || timeout <= 0 || timeout > httpapi.MaxJobsTimeout {
+		return 0, admin.BadQuery("timeout=%.40q: want a positive duration of at most %s", q.Get("timeout"), httpapi.MaxJobsTimeout)
+	}
+	return timeout, nil
+}
+
+// jobList builds a response from the reports of workers.
+type jobList struct {
+	httpapi.JobList
+	names httpapi.CollectorNames
+}
+
+// add adds the jobs of one outbox.
+func (l *jobList) add(box *role, a httpapi.Account, watched []delivery.Watched) {
+	counts := a.Jobs
+	if counts.Files() == 0 && box.uploader.InvitesWorkers() { // no worker has got a job yet
+		counts = httpapi.Jobs{ToGo: a.ToGo, Failed: a.Failed}
+	}
+	waiting := counts.ToGo
+	for _, w := range watched {
+		node := l.names.Node(string(w.Collector))
+		worker := httpapi.JobWorker{
+			Spool:     box.name,
+			Cluster:   string(w.Cluster),
+			Collector: string(w.Collector),
+			Worker:    cmp.Or(node, string(w.Collector)),
+			Host:      cmp.Or(w.Host, l.names.Host(node)),
+		}
+		for _, job := range w.Running {
+			l.Running = append(l.Running, httpapi.RunningJob{
+				Name:       job.Name,
+				JobWorker:  worker,
+				Attempt:    job.Number,
+				RunningS:   job.Age.Seconds(),
+				LastOutput: job.LastLine,
+			})
+		}
+		if w.Unknown > 0 {
+			l.Unknown = append(l.Unknown, httpapi.UnknownJobs{JobWorker: worker, Jobs: w.Unknown, Reason: w.Why})
+		}
+		l.Sending += w.Sending
+		waiting -= len(w.Running) + w.Sending + w.Unknown
+	}
+	l.Waiting += max(0, waiting) // in mode all, a file is a job at each inbox
+	l.Failed += counts.Failed
+	l.Done += counts.Done
+	l.LeftS = max(l.LeftS, counts.LeftS)
+}
+
+func (l *jobList) sort() {
+	slices.SortFunc(l.Running, func(a, b httpapi.RunningJob) int {
+		return cmp.Or(cmp.Compare(b.RunningS, a.RunningS), httpapi.CompareNames(a.Name, b.Name))
+	})
+	slices.SortFunc(l.Unknown, func(a, b httpapi.UnknownJobs) int { return httpapi.CompareNames(a.Worker, b.Worker) })
+}
