@@ -1932,6 +1932,16 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
+    FailedAttempt:
+      description: 'An attempt that has failed at a consumer. Its job may still succeed.'
+      type: object
+      required: [name, inbox, attempt, reason]
+      properties:
+        name: { type: string }
+        inbox: { type: string, description: 'names the inbox, and the host of a worker' }
+        attempt: { type: integer, description: 'starts at 1; 0 if it is unknown' }
+        reason: { type: string, description: 'without what the command has printed' }
+        output: { type: string, description: 'the end of what the command has printed, if the node may read that' }
     FailedCommand:
       description: 'Describes the last attempt for the oldest file that the command of ''each'' will retry.'
       type: object
@@ -2127,6 +2137,18 @@ components:
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members, or of all voters for workers.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
         replace: { type: boolean, description: 'Invites the next device of the existing site `name`, with its current rights, and revokes its other tokens.' }
+    JobList:
+      description: 'The response to GET /v1/jobs: the jobs of one node''s outboxes, as their workers report them now.'
+      type: object
+      required: [running, waiting, failed, done]
+      properties:
+        running: { type: array, items: { $ref: '#/components/schemas/RunningJob' }, description: 'the one that has been running longest first' }
+        unknown: { type: array, items: { $ref: '#/components/schemas/UnknownJobs' }, description: 'Has the workers that have jobs of the node, and have not said which of them are running.' }
+        waiting: { type: integer, description: 'jobs that are unsent, wait at a worker or await a retry' }
+        sending: { type: integer, description: 'jobs that have succeeded, and whose results are on their way' }
+        failed: { type: integer }
+        done: { type: integer }
+        left_s: { type: number, description: 'the estimated time until all jobs have ended, if it is known' }
     Jobs:
       description: 'Counts the files of an `Account` by their outcomes. A file that an operator has discarded is in no count.'
       type: object
@@ -2663,6 +2685,20 @@ components:
       properties:
         sites: { type: array, items: { $ref: '#/components/schemas/RevokedSite' }, description: 'sorted by name' }
         dry_run: { type: boolean }
+    RunningJob:
+      description: 'A running attempt. A worker of version 0.11.0 reports no attempt, no time and no output.'
+      type: object
+      required: [name, spool, cluster, collector, worker]
+      properties:
+        name: { type: string }
+        spool: { type: string, description: 'the outbox' }
+        cluster: { type: string }
+        collector: { type: string, description: 'the id of the inbox' }
+        worker: { type: string, description: 'the name of its node, or else that id' }
+        host: { type: string, description: 'the host name, or the IP address of a worker of version 0.11.0' }
+        attempt: { type: integer, description: 'starts at 1, and includes the attempts at earlier workers' }
+        running_s: { type: number }
+        last_output: { type: string, description: 'The last line that the command has printed. Only a caller with the scope admin gets it.' }
     SenderRate:
       description: 'The average rate of the last minute from one sender into one inbox.'
       type: object
@@ -2699,6 +2735,7 @@ components:
         version: { type: string, description: 'empty if the site has sent no report' }
         windows: { type: boolean, description: 'the site has reported that it runs `windows`' }
         worker_of: { type: string, description: 'The name of the invitation if the site is a worker of the command work. Such a site may vanish.' }
+        host: { type: string, description: 'the host name that such a worker has reported' }
         first_seen: { type: string, format: date-time, description: 'the first contact of this machine; omitted if it is unknown' }
         last_contact: { type: string, format: date-time }
         silent: { type: boolean, description: 'the site has missed three heartbeats' }
@@ -2900,6 +2937,7 @@ components:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
         windows: { type: boolean, description: 'the site runs `windows`' }
+        host: { type: string, description: 'The host name of a worker of the command work. Other sites and version 0.11.0 omit it.' }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
@@ -3153,6 +3191,7 @@ components:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
         windows: { type: boolean, description: 'the site runs `windows`' }
+        host: { type: string, description: 'The host name of a worker of the command work. Other sites and version 0.11.0 omit it.' }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
         applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
@@ -3352,6 +3391,18 @@ components:
         collector: { type: string, description: 'its id' }
         name: { type: string }
         reason: { type: string }
+    UnknownJobs:
+      description: 'Counts the jobs at a worker that has not reported their states.'
+      type: object
+      required: [spool, cluster, collector, worker, jobs, reason]
+      properties:
+        spool: { type: string, description: 'the outbox' }
+        cluster: { type: string }
+        collector: { type: string, description: 'the id of the inbox' }
+        worker: { type: string, description: 'the name of its node, or else that id' }
+        host: { type: string, description: 'the host name, or the IP address of a worker of version 0.11.0' }
+        jobs: { type: integer }
+        reason: { type: string, description: 'such as "does not respond within 1.5s"' }
     Unprotected:
       description: 'Counts the files that an inbox with `acknowledge: processed` has published since it was opened, and that no sender retains. They do not survive the loss of the inbox.'
       type: object
@@ -3431,6 +3482,7 @@ components:
         unsupported: { type: string, description: 'Says why the directory learns no outcomes at all. It then fails, unless the request has named no directories and another directory learns outcomes.' }
         unreporting: { type: array, items: { type: string }, description: 'Names up to 20 inboxes that report no outcomes. Their files count once they are delivered.' }
         held: { $ref: '#/components/schemas/HeldFile' }
+        first_failure: { $ref: '#/components/schemas/FailedAttempt' }
     Waiting:
       description: 'Counts the files that remain in an outbox for the same reason. Files that the filter excludes and files that are being written have the status ok.'
       type: object
@@ -3455,6 +3507,7 @@ components:
         name: { type: string, description: 'a glob pattern such as `*.avi`, in the syntax of Go''s path.Match' }
         before: { type: string, format: date-time, description: 'Limits the change to files that the node has found before that time. The default is now. It does not apply to the queued copies of a copied directory.' }
         dry_run: { type: boolean, description: 'count the files without changing them' }
+        running: { type: boolean, description: 'Also terminates the running attempts. A node of version 0.11.0 rejects it.' }
     Withdrawn:
       description: 'The result of a `Withdrawal`, or what it would be in a dry run. In mode `all`, a queued file counts once for each inbox.'
       type: object
@@ -3463,7 +3516,8 @@ components:
         unsent: { type: integer, description: 'files that were discarded at the sender' }
         waiting: { type: integer, description: 'files that were discarded at their inboxes' }
         deferred: { type: integer, description: 'Counts the files whose inboxes do not respond. The node has discarded its copies, and keeps asking until it stops.' }
-        running: { type: integer, description: 'files that a consumer has begun; they stay' }
+        stopped: { type: integer, description: 'Counts the running attempts that `running` of the request terminates. Their files are discarded.' }
+        running: { type: integer, description: 'other files that a consumer has begun; they stay' }
         failed: { type: integer, description: 'files that are dead letters at their inboxes; they stay' }
         left: { type: integer, description: 'files that wait at or for their inboxes, and could not be discarded' }
         unclaimed: { type: integer, description: 'Counts the files of any cluster that the node has not accepted yet, for example because they are being written. They stay.' }

@@ -102,19 +102,26 @@ func resultPlaceholderIn(word string) string {
 	return ""
 }
 
-// HasStrayResult reports whether a word looks like a path with {result} or {result-dir}, although that is no placeholder.
+// HasStrayResult reports whether a word is a plain path with {result} or {result-dir}, although that is no placeholder.
 func (l Line) HasStrayResult() bool {
 	return !l.HasResults && slices.ContainsFunc(l.Words, func(word string) bool {
 		placeholder := resultPlaceholderIn(word)
 		before, after, _ := strings.Cut(word, placeholder)
-		isPath := before == "" || strings.Trim(before+after, safeArgChars) == ""
-		return placeholder != "" && isPath
+		return placeholder != "" && strings.Trim(before+after, safeArgChars) == ""
 	})
+}
+
+// mayHaveStrayResult also finds a word such as "{result} - 720p.mp4". That may as well be a filter of jq.
+func (l Line) mayHaveStrayResult() bool {
+	beginsWithResult := func(word string) bool {
+		return strings.HasPrefix(word, resultPlaceholder) || strings.HasPrefix(word, dirPlaceholder)
+	}
+	return l.HasStrayResult() || (!l.HasResults && slices.ContainsFunc(l.Words, beginsWithResult))
 }
 
 // Warnings returns the likely mistakes in a valid line.
 func (l Line) Warnings() (found []error) {
-	if l.HasStrayResult() {
+	if l.mayHaveStrayResult() {
 		found = append(found, errors.New(resultPlaceholder+" is plain text without --results, so no file that the command writes there is published; "+
 			"to publish such files, add --results DIRECTORY"))
 	}

@@ -67,9 +67,12 @@ func TestLikelyMistakesWithTheResultAreNamed(t *testing.T) {
 		t.Errorf("without --results, the warnings are %v", found)
 	}
 	for _, word := range []string{"{result-dir}", "{result} - 720p.mp4"} {
-		if !(Line{Words: []string{"program", word}}).HasStrayResult() {
+		if (Line{Words: []string{"program", word}}).Warnings() == nil {
 			t.Errorf("without --results, %s has no warning", word)
 		}
+	}
+	if (Line{Words: []string{"jq", "{result} | tostring"}}).HasStrayResult() {
+		t.Error("work --stdout would reject a filter that version 0.11.0 has run")
 	}
 	code := Line{Words: []string{"python3", "-c", "print(f'{result}')"}}
 	if found := code.Warnings(); found != nil {

@@ -156,23 +156,23 @@ func adviseOnResults(ctx context.Context, c *cli.Call, inv setup.Invitation) {
 		fmt.Fprintf(c.Stderr, "note: %s; if one inbox is enough, run %s\n", risk, c.Suggest("clusters", "set", name, "--mode", "one"))
 	}
 	if !cluster.InvitesWorkers && lacksResultsOption(queryInboxes(ctx, c.Node), name) {
-		option := name + "," + optionResults
+		option := name + "," + config.OptionResults
 		if len(cluster.Collectors) == 0 {
-			option = name + "=DIRECTORY," + optionResults
+			option = name + "=DIRECTORY," + config.OptionResults
 		}
 		fmt.Fprintf(c.Stderr, "note: to keep one current result for each input, run %s on the machine that receives the results\n",
 			cli.Suggest("add", "--collect", option))
 	}
+	if !cluster.InvitesWorkers && len(cluster.Collectors) > 1 {
+		fmt.Fprintln(c.Stderr, "note: in mode one, the option results suits only jobs with a single result, because a run must reach one inbox")
+	}
 }
-
-// optionResults is the option of an inbox that keeps one current result for each input.
-const optionResults = "results"
 
 // lacksResultsOption reports whether no inbox of a cluster is known to have the option results. The inbox of a worker
 // cannot use it, because the results are the jobs of the next pool.
 func lacksResultsOption(inboxes []httpapi.Spool, cluster string) bool {
 	return !slices.ContainsFunc(inboxes, func(s httpapi.Spool) bool {
-		return s.Inbox.Cluster == cluster && (slices.Contains(s.Options, optionResults) || slices.Contains(s.Options, config.OptionWorker))
+		return s.Inbox.Cluster == cluster && (slices.Contains(s.Options, config.OptionResults) || slices.Contains(s.Options, config.OptionWorker))
 	})
 }
 
