@@ -1,17 +1,16 @@
 package systemtest
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // configureResultsFarm returns a farm whose inbox has the option results.
@@ -135,7 +134,9 @@ func TestWorkerCannotSpeakForAnotherPool(t *testing.T) {
 		run := spool.Run{Origin: origin, Pool: "work", ID: fmt.Sprintf("%016d", i), Results: 2, Name: spool.SumOfName("")}
 		staged := filepath.Join(f.dir, "staged")
 		f.writeFile(staged, "")
-		mustTag(t, staged, spool.RunTag+run.String())
+		if err := syscall.Setxattr(staged, "user.bucket-relay.hops", []byte(spool.RunTag+run.String()), 0); err != nil {
+			t.Fatal(err)
+		}
 		if err := os.Rename(staged, filepath.Join(outbox, "claimed")); err != nil {
 			t.Fatal(err)
 		}
@@ -145,21 +146,6 @@ func TestWorkerCannotSpeakForAnotherPool(t *testing.T) {
 		ordinary, _ := filepath.Glob(filepath.Join(f.results.dir, "claimed*"))
 		return len(held) == 1 && len(ordinary) == 1, fmt.Sprint(held, ordinary)
 	})
-}
-
-func mustTag(t *testing.T, path, tag string) {
-	t.Helper()
-	dir, err := disk.Open(filepath.Dir(path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	file, err := dir.Append(filepath.Base(path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(file.SetTag(tag), file.Close(), dir.Close()); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // Rules that name two clusters keep the results of one run apart.
