@@ -69,6 +69,7 @@ type Opened struct {
 	Archive           string `json:"archive,omitempty"`
 	IsCopied          bool   `json:"copy,omitempty"` // Path is a copied directory
 	GainsTree         bool   `json:"-"`
+	GainsResults      bool   `json:"-"`
 }
 
 // GainsFiles reports whether the node finds files in the directory that it did not look for before.

@@ -291,6 +291,7 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 		Subdirectories:    subdirectories,
 		HadSubdirectories: old.Subdirectories,
 		GainsTree:         gainsTree,
+		GainsResults:      !old.Results && slices.Contains(a.On[s.Cluster], config.OptionResults),
 	})
 	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
 	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories, isTree: old.Tree || gainsTree}, s.Path != "")

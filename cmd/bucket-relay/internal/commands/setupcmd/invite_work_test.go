@@ -3,7 +3,9 @@ package setupcmd
 import (
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestResultsOptionIsRecommendedUnlessAnInboxHasItOrIsAWorker(t *testing.T) {
@@ -14,5 +16,20 @@ func TestResultsOptionIsRecommendedUnlessAnInboxHasItOrIsAWorker(t *testing.T) {
 		if got := lacksResultsOption([]httpapi.Spool{other, inbox}, "done"); got != want {
 			t.Errorf("%s: got %t", option, got)
 		}
+	}
+}
+
+func TestOnlyANewNetworkHidesTheWarningOfAnUnknownCluster(t *testing.T) {
+	t.Parallel()
+	first := setup.Plan{CopyDirs: []setup.Spool{{Cluster: "videos", Path: "/srv/films"}}}
+	first.Keys = "key"
+	unclaimed := spool.Condition{Code: spool.CodeUnclaimed}
+	if !awaitsFirstInvitation(first, unclaimed) {
+		t.Error("the first command of a farm warns")
+	}
+	later := first
+	later.Seeds = []string{"n1"}
+	if awaitsFirstInvitation(later, unclaimed) || awaitsFirstInvitation(first, spool.Condition{Code: spool.CodeCopy}) {
+		t.Error("another warning is hidden")
 	}
 }

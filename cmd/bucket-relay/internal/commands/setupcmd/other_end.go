@@ -81,9 +81,25 @@ func (e otherEnd) allSteps() (steps []nextStep) {
 		steps = append(steps, e.steps(o, "--send", "--collect", e.receivers(o.Cluster))...)
 	}
 	for _, o := range e.change.Inboxes {
+		if o.GainsResults && !e.change.Lacks(keyring.ScopeCollect+o.Cluster) {
+			steps = append(steps, e.workerSteps(o)...)
+			continue
+		}
 		steps = append(steps, e.steps(o, "--collect", "--send", e.senders(o.Cluster))...)
 	}
 	return slices.Compact(steps)
+}
+
+// workerSteps is steps for an inbox of results. Its senders are workers, which need no change.
+func (e otherEnd) workerSteps(o setup.Opened) []nextStep {
+	if !o.IsNew {
+		return nil
+	}
+	invite := []string{"invite", "NAME", "--work", "CLUSTER", "--send", o.Cluster}
+	if e.change.IsSite() {
+		return []nextStep{{"On a member, invite the workers for the jobs of a cluster", remoteCommand(e.change, invite...)}}
+	}
+	return []nextStep{{"Invite the workers for the jobs of a cluster", localCommand(e.change, invite...)}}
 }
 
 // query ignores errors, which only make the steps less specific.
