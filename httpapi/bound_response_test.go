@@ -41,6 +41,7 @@ func largestResponses() map[string]any {
 
 	target, queue, step := populated[Target](), populated[Queue](), populated[Step]()
 	target.Detail, queue.Detail, step.Detail = detail, detail, detail
+	step.ResultOf = nil // a step that names an input has no detail, which is larger
 	withResults := step
 	withResults.Results = &Results{Names: slices.Repeat([]string{"page-1.pdf"}, 100)}
 	step.Results = nil // only an event has results, and a search reports 100 of those for an inbox

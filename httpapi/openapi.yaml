@@ -424,6 +424,20 @@ paths:
           description: The files that were deleted or that failed
           content: { application/json: { schema: { $ref: '#/components/schemas/DeadChanged' } } }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/jobs:
+    get:
+      operationId: listJobs
+      tags: [node]
+      x-right: read
+      summary: Ask the workers for the node's running jobs
+      parameters:
+        - { name: timeout, in: query, schema: { type: string, default: 1.5s }, description: 'How long to wait for a worker, at most 10s' }
+        - { $ref: '#/components/parameters/Node' }
+      responses:
+        '200':
+          description: The running jobs, and the workers that have not responded. Only the scope admin gets `last_output`
+          content: { application/json: { schema: { $ref: '#/components/schemas/JobList' } } }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
       operationId: listQueues
@@ -3164,8 +3178,8 @@ components:
         attempts: { type: integer, description: 'attempts so far' }
         collector_name: { type: string, description: 'Names the collector of `queue`, and `to_name` the collector of `to`, such as `prices on shop-4`. They are omitted if the node''s name is unknown.' }
         to_name: { type: string }
-        peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself. ClaimedHops lists the other nodes that the file has passed according to that source.' }
-        claimed_hops: { type: array, items: { type: string } }
+        claimed_hops: { type: array, items: { type: string }, description: 'Lists the other nodes that a received file has passed, according to its source.' }
+        peer_verified: { type: boolean, description: 'Reports that the source of a received file has authenticated itself.' }
         copied: { type: boolean, description: 'Reports that `spool` is a copied directory, in which the file stays.' }
         taken_over: { type: boolean, description: 'Reports that the inbox already had the file from another program, so it was not sent.' }
         superseded: { type: boolean, description: 'Reports that the inbox has kept a newer version instead of the delivered or received file.' }

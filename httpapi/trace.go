@@ -64,10 +64,10 @@ type Step struct {
 	// They are omitted if the node's name is unknown.
 	CollectorName string `json:"collector_name,omitempty"`
 	ToName        string `json:"to_name,omitempty"`
-	// PeerVerified reports that the source of a received file has authenticated itself. ClaimedHops lists the
-	// other nodes that the file has passed according to that source.
-	PeerVerified bool     `json:"peer_verified,omitempty"`
-	ClaimedHops  []string `json:"claimed_hops,omitempty"`
+	// ClaimedHops lists the other nodes that a received file has passed, according to its source.
+	ClaimedHops []string `json:"claimed_hops,omitempty"`
+	// PeerVerified reports that the source of a received file has authenticated itself.
+	PeerVerified bool `json:"peer_verified,omitempty"`
 	// Copied reports that Spool is a copied directory, in which the file stays.
 	Copied bool `json:"copied,omitempty"`
 	// TakenOver reports that the inbox already had the file from another program, so it was not sent.

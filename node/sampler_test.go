@@ -138,6 +138,8 @@ type leaderless struct {
 	isLost atomic.Bool
 }
 
+func (healthyParts) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
+
 func (n *leaderless) Status(*httpapi.Status) spool.Condition {
 	if n.isLost.Load() {
 		return spool.Waiting("", "no leader", "")

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin/metrics"
@@ -57,6 +58,7 @@ func (*problemParts) KeyProblems() []network.MemberProblem    { return nil }
 func (*problemParts) BriefAbsences() []network.MemberProblem  { return nil }
 func (*problemParts) Members() (httpapi.Members, error)       { return httpapi.Members{}, nil }
 func (*problemParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }
+func (*problemParts) Table() (fsm.Table, <-chan struct{})     { return fsm.Table{}, nil }
 func (*problemParts) InsecureWarning() string                 { return "" }
 func (*problemParts) Guard() *keyring.Guard                   { return nil }
 

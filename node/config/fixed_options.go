@@ -23,7 +23,29 @@ const severalValues = "several"
 
 // FixedOptions maps a scope, such as collect:work, to the options that no token can change, with their values. An
 // option that is off has an empty value, and a rate is a number of bytes per second.
+//
+// An entry for an inbox fixes all its options. Members of version 0.11.0 accept five options for a scope, so one that is off
+// is left out.
 type FixedOptions map[string]map[string]string
+
+// lookup returns the value of an option, and whether the option is fixed.
+func (f FixedOptions) lookup(scope, name string) (value string, isFixed bool) {
+	value, isFixed = f[scope][name]
+	_, hasInboxEntry := f[scope][OptionWorker]
+	return value, isFixed || hasInboxEntry
+}
+
+// omitOneOption removes the option results if it is off, or else by-sender, which results excludes.
+func (f FixedOptions) omitOneOption() {
+	for _, options := range f {
+		for _, name := range []string{OptionResults, OptionBySender} {
+			if options[name] == switchValue(false) {
+				delete(options, name)
+				break
+			}
+		}
+	}
+}
 
 func (f FixedOptions) add(scope, name, value string) {
 	if f[scope] == nil {
@@ -57,6 +79,7 @@ func (c Config) FixedOptions() FixedOptions {
 			}
 		}
 	}
+	fixed.omitOneOption()
 	return fixed
 }
 
@@ -137,10 +160,10 @@ func (o OptionChange) of(scope string) Options {
 // Overriding returns the sorted names of the options that keep another value than the change gives them, by scope. It
 // omits the scopes that a grant does not allow.
 func (f FixedOptions) Overriding(change OptionChange, grant fsm.Grant) (names map[string][]string) {
-	for scope, fixed := range f {
+	for scope := range f {
 		kept := change.of(scope)
 		maps.DeleteFunc(kept, func(name, wanted string) bool {
-			value, isFixed := fixed[name]
+			value, isFixed := f.lookup(scope, name)
 			return !isFixed || value == wanted
 		})
 		if len(kept) == 0 || !grant.Allows(scope) {

@@ -39,12 +39,18 @@ func TestFixedOptionsPredictWhichChangesHaveNoEffect(t *testing.T) {
 		{inbox("b", ""), OptionChange{On: replace}, "collect:b:[replace]"},
 		{inbox("b", ""), OptionChange{Off: replace}, ""},
 		{inbox("b", ", on_conflict: replace"), OptionChange{Off: replace}, "collect:b:[replace]"},
+		{inbox("b", ""), OptionChange{On: OptionsByCluster{"b": {OptionResults}}}, "collect:b:[results]"},
+		{inbox("b", ", results: true"), OptionChange{On: OptionsByCluster{"b": {OptionResults}}}, ""},
+		{inbox("b", ", results: true"), OptionChange{On: OptionsByCluster{"b": {OptionBySender}}}, "collect:b:[by-sender]"},
 		{inbox("withdrawn", ""), OptionChange{Subdirectories: new(true)}, ""},
 		{"managed: { base_dir: srv, subdirectories: true }", OptionChange{Subdirectories: new(false)}, "collect:b:[subdirectories] send:a:[subdirectories]"},
 	} {
 		c, _ := mustLoadSite(t, token, tc.settings)
 		if got := fmt.Sprint(c.FixedOptions().Overriding(tc.change, fsm.Grant{Scopes: token.Scopes})); got != "map["+tc.want+"]" {
 			t.Errorf("%s with %+v: got %s, want %s", tc.settings, tc.change, got, tc.want)
+		}
+		if fixed := c.FixedOptions()["collect:b"]; len(fixed) > 5 {
+			t.Errorf("%s: a member of version 0.11.0 would ignore %v", tc.settings, fixed)
 		}
 	}
 }

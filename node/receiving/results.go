@@ -34,6 +34,16 @@ func (in *Inboxes) awaiting(id spool.TrackingID) (*role, error) {
 	return nil, nil
 }
 
+// holderOf is like awaiting, but returns the only inbox of the command work for every job.
+func (in *Inboxes) holderOf(id spool.TrackingID) (*role, error) {
+	for _, r := range in.all() {
+		if r.cfg.IsOfWork {
+			return r, nil
+		}
+	}
+	return in.awaiting(id)
+}
+
 // AwaitsResults reports whether the job of a worker ends when its results have left the outbox. After false, the results
 // that the caller has seen before the call belong to a job that has failed, was deleted, or is on another node.
 func (in *Inboxes) AwaitsResults(id spool.TrackingID) (bool, error) {
@@ -44,7 +54,7 @@ func (in *Inboxes) AwaitsResults(id spool.TrackingID) (bool, error) {
 // FailJob durably fails a job that awaits its results. It returns false and changes nothing if no sender retains the job,
 // because the results are then all that is left of the job.
 func (in *Inboxes) FailJob(id spool.TrackingID, f spool.Failure) (hasFailed bool, _ error) {
-	r, err := in.awaiting(id)
+	r, err := in.holderOf(id)
 	if r == nil {
 		return err == nil, err // the job has just ended in another way
 	}

@@ -120,6 +120,7 @@ func TestSpoolMetrics(t *testing.T) {
 		`relay_inbox_sync_failures_total{collector="c1",inbox="/in"} 6`,
 		`relay_inbox_partial_files{collector="c1",inbox="/in"} 1`,
 		`relay_inbox_published_files_total{collector="c1",inbox="/in"} 10`,
+		`relay_inbox_held_results{collector="c1",inbox="/in"} 0`,
 		`relay_inbox_files{collector="c1",inbox="/in"} 9`, `relay_inbox_oldest_timestamp_seconds{collector="c1",inbox="/in"} 1.7000001e+09`,
 		`relay_inbox_last_file_timestamp_seconds{collector="c1",inbox="/in"} 1.7000001e+09`,
 		`relay_inbox_receiving_files{collector="c1",inbox="/in"} 2`,

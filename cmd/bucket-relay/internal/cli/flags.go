@@ -19,8 +19,7 @@ const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as 
              stopped worker to the others; creates a new cluster in the mode one
   by-sender  each sender has a directory, as in shop-3/sales.csv
   replace    a new file replaces an unread file of the same name
-  results    keep one complete, current run of each job that workers send here;
-             includes subdirectories`
+  results    keep one complete, current run of each job; includes subdirectories`
 
 // SendOptionsHelp explains the options of --send that the centre can choose.
 const SendOptionsHelp = `Options of a site's outbox follow the value of --send, as in sales,rate=1MB/s:

@@ -23,8 +23,8 @@ import (
 func addHelp() string {
 	return `Give the node of this machine another outbox or inbox, or change one. The command
 creates the directory, arranges permissions and the service's sandbox, edits the
-configuration, and reloads or restarts the node. It keeps the file's comments,
-and prints any command that the other end needs. Repeating it changes nothing.
+configuration, and reloads or restarts the node. It keeps comments and whatever
+the flags do not name, and prints any command that the other end needs.
 
 CLUSTER without a directory means the cluster's present directory, or else a new
 outbox or inbox under --dir. With another directory, --send adds a second
@@ -38,7 +38,6 @@ With --copy, the node only reads the directory, and sends each new or changed
 file once. 'bucket-relay init --help' explains --copy and --mode.
 
 ` + optionsHelp() + `
-Whatever the flags do not name stays as it is.
 
 ` + alarmsHelp() + `
 
