@@ -20,12 +20,12 @@ const (
 
 // measureSmall compares the tools' rates. The tools take turns.
 func (c *Comparison) measureSmall(ctx context.Context) ([][]string, error) {
-	tools := []tool{workTool, lastingTool, parallelTool}
-	jobs := []int{c.scaled(smallJobs), c.scaled(smallJobs), c.scaled(smallParallelJobs)}
+	tools := []tool{workTool, resultsTool, lastingTool, parallelTool}
+	jobs := []int{c.scaled(smallJobs), c.scaled(smallJobs), c.scaled(smallJobs), c.scaled(smallParallelJobs)}
 	rates := make([][]float64, len(tools))
 	for range c.Runs {
 		for i, t := range tools {
-			took, err := c.timeBatch(ctx, t, smallScript, 0, jobs[i])
+			took, err := c.timeBatch(ctx, t, upperCase(smallScript), 0, jobs[i])
 			if err != nil {
 				return nil, err
 			}
@@ -50,7 +50,7 @@ func (c *Comparison) measureLong(ctx context.Context, place string, roundTrip ti
 	ideal := float64(jobs / len(workerNames))
 	var rows [][]string
 	for _, t := range []tool{workTool, parallelTool} {
-		took, err := c.timeBatch(ctx, t, longScript, roundTrip, jobs)
+		took, err := c.timeBatch(ctx, t, upperCase(longScript), roundTrip, jobs)
 		if err != nil {
 			return nil, err
 		}
@@ -62,9 +62,9 @@ func (c *Comparison) measureLong(ctx context.Context, place string, roundTrip ti
 }
 
 // timeBatch starts a tool, warms it up with one job for each worker, and returns its time for a batch.
-func (c *Comparison) timeBatch(ctx context.Context, t tool, script string, roundTrip time.Duration, jobs int) (time.Duration, error) {
+func (c *Comparison) timeBatch(ctx context.Context, t tool, w workload, roundTrip time.Duration, jobs int) (time.Duration, error) {
 	var took time.Duration
-	err := c.runTrial(ctx, script, roundTrip, func(b *testbed) (err error) {
+	err := c.runTrial(ctx, w, roundTrip, func(b *testbed) (err error) {
 		if err := t.start(b); err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (c *Comparison) measureIdle(ctx context.Context) ([][]string, error) {
 func (c *Comparison) medianOfRuns(ctx context.Context, script string, measure func(*member) (float64, error)) (float64, error) {
 	var values []float64
 	for range c.Runs {
-		err := c.runTrial(ctx, script, 0, func(b *testbed) error {
+		err := c.runTrial(ctx, upperCase(script), 0, func(b *testbed) error {
 			m, err := startFarm(b)
 			if err != nil {
 				return err

@@ -17,19 +17,20 @@ import (
 
 // Help describes the subcommand.
 const Help = `Measures "bucket-relay work". All servers listen on the loopback interface, or in
-network namespaces that have no other route. Needs GNU parallel, rsync, OpenSSH
-and curl.
+network namespaces that have no other route. Needs GNU parallel, rsync, OpenSSH,
+curl and xz.
 
 Cases:
   small     1,000 small jobs on two workers, beside lasting workers and GNU parallel
   lan       jobs of 1 s on two workers, beside GNU parallel
   distant   the same with a round trip of 80 ms (needs root and iproute2)
+  real      jobs of xz on two workers, beside GNU parallel and a local xargs -P
   start     the time from the start of a worker to its first job
   idle      the memory of an idle worker
   replace   the member's state while its workers are replaced under load
 
---runs applies to small, start and idle. --scale reduces the jobs of small, lan
-and distant. A quick check:
+--runs applies to small, real, start and idle. --scale reduces the jobs of small,
+lan, distant and real. A quick check:
   sudo bin/bucket-compare farm --runs 1 --scale 0.1 --workers 10 --replacements 2 --rest 0
 `
 
@@ -46,7 +47,7 @@ type Comparison struct {
 // Parse defines the subcommand's flags, and sets c from args.
 func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
 	c.Runs = 3
-	harness.ListFlag(flags, &c.cases, "cases", []string{"small", "lan", "distant", "start", "idle", "replace"})
+	harness.ListFlag(flags, &c.cases, "cases", []string{"small", "lan", "distant", "real", "start", "idle", "replace"})
 	flags.IntVar(&c.workers, "workers", 100, "number of workers in the case replace")
 	flags.IntVar(&c.replacements, "replacements", 10, "how often the case replace replaces all workers")
 	flags.DurationVar(&c.failoverAfter, "failover-after", 3*time.Second, "the pool's failover_after in the case replace")
@@ -92,6 +93,7 @@ func (c *Comparison) measureRows(ctx context.Context) (rows [][]string, failed e
 		"small":   c.measureSmall,
 		"lan":     func(ctx context.Context) ([][]string, error) { return c.measureLong(ctx, "on loopback", 0) },
 		"distant": func(ctx context.Context) ([][]string, error) { return c.measureLong(ctx, "80 ms away", distance) },
+		"real":    c.measureReal,
 		"start":   c.measureStart,
 		"idle":    c.measureIdle,
 	}

@@ -72,5 +72,5 @@ func mustOpenTestbed(t *testing.T, results map[string]string) *testbed {
 			t.Fatal(err)
 		}
 	}
-	return &testbed{Workspace: w}
+	return &testbed{Workspace: w, workload: upperCase(smallScript)}
 }

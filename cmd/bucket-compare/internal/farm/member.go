@@ -36,7 +36,7 @@ type inbox struct {
 func startMember(b *testbed) (*member, error) {
 	m := &member{testbed: b, joined: make(map[string]bool)}
 	err := m.configure(b.senderHost, "member", "init", "member", "--advertise", b.senderIP,
-		"--send", "jobs="+b.Path(jobsDir), "--collect", "results="+b.Path(resultsDir),
+		"--send", "jobs="+b.Path(jobsDir), "--collect", "results="+b.Path(resultsDir)+b.inboxFlags,
 		"--http", m.address(httpPort), "--raft", m.address(raftPort), "--gossip", m.address(gossipPort))
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ type replacement struct {
 func (c *Comparison) reportReplacements(ctx context.Context, stdout io.Writer) error {
 	var r replacement
 	var repeats int
-	err := c.runTrial(ctx, longScript, 0, func(b *testbed) (err error) {
+	err := c.runTrial(ctx, upperCase(longScript), 0, func(b *testbed) (err error) {
 		r.member, err = startFarm(b)
 		if err != nil {
 			return err

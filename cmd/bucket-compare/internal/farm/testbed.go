@@ -29,26 +29,43 @@ const (
 	scriptFile = "job.sh"
 )
 
-// The scripts are the jobs of all tools. Their arguments are the paths of the input and the result.
 const (
 	smallScript = `tr a-z A-Z <"$1" >"$2"`
 	longScript  = "sleep 1; " + smallScript
 )
 
+// workload describes the jobs of a trial, which are the same for all tools.
+type workload struct {
+	script string // its arguments are the paths of the input and the result
+	input  func(job string) string
+	check  func(b *testbed, job, resultPath string) (isCorrect bool, _ error)
+}
+
+// upperCase returns the workload of a script that ends with smallScript.
+func upperCase(script string) workload {
+	check := func(_ *testbed, job, resultPath string) (bool, error) {
+		result, err := os.ReadFile(resultPath)
+		return string(result) == strings.ToUpper(input(job)), err
+	}
+	return workload{script: script, input: input, check: check}
+}
+
 // testbed is the workspace and the hosts of one trial.
 type testbed struct {
 	*harness.Workspace
+	workload   workload
 	relay      string // the path of the binary
 	senderHost harness.Host
 	workerHost harness.Host
 	senderIP   string
-	jobs       int // the number of staged jobs
+	jobs       int    // the number of staged jobs
+	inboxFlags string // follow the directory of the results in --collect
 }
 
-// runTrial calls trial with a new testbed whose jobs run script. With a round trip, the workers are behind an emulated
-// link.
-func (c *Comparison) runTrial(ctx context.Context, script string, roundTrip time.Duration, trial func(*testbed) error) (err error) {
+// runTrial calls trial with a new testbed for a workload. With a round trip, the workers are behind an emulated link.
+func (c *Comparison) runTrial(ctx context.Context, w workload, roundTrip time.Duration, trial func(*testbed) error) (err error) {
 	b := &testbed{
+		workload:   w,
 		relay:      c.Relay,
 		senderHost: harness.Loopback,
 		workerHost: harness.Loopback,
@@ -69,7 +86,7 @@ func (c *Comparison) runTrial(ctx context.Context, script string, roundTrip time
 		return err
 	}
 	defer func() { err = errors.Join(b.Explain(err), b.Close()) }()
-	if err := errors.Join(b.makeDirs(stageDir, jobsDir, resultsDir), b.Write(scriptFile, script)); err != nil {
+	if err := errors.Join(b.makeDirs(stageDir, jobsDir, resultsDir), b.Write(scriptFile, w.script)); err != nil {
 		return err
 	}
 	return trial(b)
@@ -108,7 +125,7 @@ func (b *testbed) stage(count int) ([]string, error) {
 	for range count {
 		b.jobs++
 		job := fmt.Sprintf("job-%05d", b.jobs)
-		if err := b.Write(stageDir+"/"+job, input(job)); err != nil {
+		if err := b.Write(stageDir+"/"+job, b.workload.input(job)); err != nil {
 			return nil, err
 		}
 		jobs = append(jobs, job)
@@ -126,23 +143,37 @@ func (b *testbed) runBatch(t tool, count int) (time.Duration, error) {
 	if err := t.submit(b, jobs); err != nil {
 		return 0, err
 	}
-	err = b.awaitResults(jobs)
-	return time.Since(begun), err
+	if err := b.awaitArrival(jobs); err != nil {
+		return 0, err
+	}
+	took := time.Since(begun)
+	return took, b.awaitResults(jobs)
 }
 
-// awaitResults waits until each job has a result with the correct content.
-func (b *testbed) awaitResults(jobs []string) error {
+func (b *testbed) awaitArrival(jobs []string) error {
 	for _, job := range jobs {
-		var result []byte
 		err := b.Await("the result of "+job, func() bool {
-			var err error
-			result, err = os.ReadFile(b.Path(resultsDir, job+".out"))
+			_, err := os.Stat(b.Path(resultsDir, job+".out"))
 			return err == nil
 		})
 		if err != nil {
 			return err
 		}
-		if string(result) != strings.ToUpper(input(job)) {
+	}
+	return nil
+}
+
+// awaitResults waits until each job has a result, and verifies the contents.
+func (b *testbed) awaitResults(jobs []string) error {
+	if err := b.awaitArrival(jobs); err != nil {
+		return err
+	}
+	for _, job := range jobs {
+		isCorrect, err := b.workload.check(b, job, b.Path(resultsDir, job+".out"))
+		if err != nil {
+			return fmt.Errorf("check the result of %s: %w", job, err)
+		}
+		if !isCorrect {
 			return fmt.Errorf("the result of %s has the wrong content", job)
 		}
 	}

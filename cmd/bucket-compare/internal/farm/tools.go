@@ -20,8 +20,10 @@ type tool struct {
 
 var (
 	workTool     = tool{title: "**`work`**", start: startWork, submit: moveToOutbox}
+	resultsTool  = tool{title: "`work`, with the option `results`", start: startWorkWithResults, submit: moveToOutbox}
 	lastingTool  = tool{title: "lasting workers", start: startLasting, submit: moveToOutbox}
 	parallelTool = tool{title: "GNU parallel", start: startSSH, submit: runParallel}
+	xargsTool    = tool{title: "local `xargs -P`", start: func(*testbed) error { return nil }, submit: runXargs}
 
 	workerNames = []string{"w1", "w2"}
 )
@@ -40,6 +42,11 @@ func startWork(b *testbed) error {
 		return err
 	}
 	return m.awaitWorkers()
+}
+
+func startWorkWithResults(b *testbed) error {
+	b.inboxFlags = ",results"
+	return startWork(b)
 }
 
 func startLasting(b *testbed) error {
@@ -91,4 +98,12 @@ func runParallel(b *testbed, jobs []string) error {
 		cmd.Args = append(cmd.Args, stageDir+"/"+job)
 	}
 	return b.RunLogged("parallel", cmd)
+}
+
+// runXargs runs the jobs on the sender, with as many processes as the other tools have workers.
+func runXargs(b *testbed, jobs []string) error {
+	cmd := b.Command(b.senderHost, "xargs", "-P", fmt.Sprint(len(workerNames)), "-I{}",
+		"sh", b.Path(scriptFile), stageDir+"/{}", resultsDir+"/{}.out")
+	cmd.Stdin = strings.NewReader(strings.Join(jobs, "\n"))
+	return b.RunLogged("xargs", cmd)
 }
