@@ -1,11 +1,14 @@
 package outbox
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -89,4 +92,26 @@ func (cl *claimer) recordIDs(id spool.ID, to []intake.Recipient) (ids []digestID
 		ids = append(ids, digestID{keyOf(id.Epoch, id.Seq), r.Queue})
 	}
 	return ids
+}
+
+// maxQueueSyncs limits the concurrent syncs of a claim, because each occupies a thread.
+const maxQueueSyncs = 32
+
+// syncQueues syncs the queue directories concurrently, so that the file system's journal can merge
+// the syncs.
+func syncQueues(qs []*Queue) error {
+	if len(qs) == 1 {
+		return qs[0].dir.Sync()
+	}
+	errs := make([]error, len(qs))
+	var syncs errgroup.Group
+	syncs.SetLimit(maxQueueSyncs)
+	for i, q := range qs {
+		syncs.Go(func() error {
+			errs[i] = q.dir.Sync()
+			return nil
+		})
+	}
+	_ = syncs.Wait() // errs has the errors
+	return errors.Join(errs...)
 }

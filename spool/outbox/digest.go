@@ -3,14 +3,12 @@ package outbox
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"hash/maphash"
-	"io"
 	"io/fs"
 	"math"
 	"slices"
@@ -32,7 +30,7 @@ const digestsName = "digests"
 //   - A seal has the modification time that the file had when it was hashed. A file with another modification
 //     time was written on purpose, so the seal does not apply. A copy of the outbox that does not preserve times
 //     is therefore sealed again without a check.
-//   - A receipt has the size of the content that a collector has received. It always applies; see receipt.go.
+//   - A receipt has the size of the content that a collector has received. It always applies; see retained.go.
 //
 // The stored form is "1" for a seal or "2" for a receipt, followed by the unpadded base64url encoding of
 //
@@ -389,39 +387,4 @@ func ignoreNotExist(err error) error {
 		return nil
 	}
 	return err
-}
-
-// Sealed reports whether a digest was recorded for the file while it waited or at its receipt. The caller
-// must then hash the file and call Verify before it sends the file.
-func (f *File) Sealed() bool { return f.recorded != nil }
-
-// Verify compares the SHA-256 of the content that was read with the recorded digest. It returns nil if they
-// match or the file is not sealed. Otherwise it returns ErrDiffers for a file with a receipt, or a *CorruptError.
-func (f *File) Verify(sum spool.Digest) error {
-	err := f.recorded.checkSum(sum)
-	if damage, ok := errors.AsType[*CorruptError](err); ok {
-		damage.mtime = f.item.MTime
-		return f.item.recordDamage(damage)
-	}
-	return err
-}
-
-// CodeCorrupt is the code of a dead letter for which the outbox has returned ErrCorrupt.
-const CodeCorrupt = "corrupt"
-
-// verify hashes a sealed file and calls Verify.
-func (q *Queue) verify(it Item) error {
-	f, err := q.Open(it)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = f.Close() }()
-	if !f.Sealed() {
-		return nil
-	}
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return err
-	}
-	return f.Verify(spool.Digest(h.Sum(nil)))
 }

@@ -20,7 +20,7 @@
 //	    shared/<id>.to                    the queues that a file is being copied to; see copies.go
 //	    digests/<id>, <id>-<queue hash>   the seal of a waiting file, or the receipt of a retained one; see digest.go
 //	    positions/                        the first ids of moved and resent files; see position.go
-//	    first-ids/                        the ids that files had at a worker before `queue move`; see firstids.go
+//	    first-ids/                        the ids that files had at a worker before `queue move`; see jobrecords.go
 //	    jobs/, deletions/                 the failures of jobs, and what workers must delete; see jobrecords.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
 //	    moved/<queue>                     the same for the files that may have moved between workers
@@ -37,11 +37,11 @@
 //	    conflicts                         the versions that an inbox has not stored; see conflicts.go
 //	    in-network                        a flag file; belongs to package node
 //	    node-name                         the node that last opened the outbox; belongs to package node
-//	    origins                           when moved files were first claimed; see origin.go
+//	    origins                           when moved files were first claimed; see age.go
 //	    lock, spool-id, epochs            the process lock, the outbox's UUID, the epochs of its runs
 //	<archive>/
 //	  <name>                              a delivered file; see archived.go
-//	  .relay-order/                       the positions of the files; see orderlog.go
+//	  .relay-order/                       the positions of the files; see position.go
 //
 // On Windows, a plus sign replaces each colon in the name of a queue.
 //

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -171,4 +172,25 @@ func (o *Outbox) CurrentPath() string {
 	}
 	defer o.calls.leave()
 	return disk.CurrentPath(o.dirs.root)
+}
+
+// RenewID gives a closed outbox a new spool id, and returns that id. A copy of another node's outbox needs one, because
+// collectors would take both for one sender.
+//
+// Queued files stay in their queues. The other node may deliver them too, under ids that no collector can relate to the
+// new ones, so they are flagged as possible duplicates. The id changes last, so the call can be repeated after a crash.
+// The errors are as for [Open].
+func RenewID(ctx context.Context, cfg Config) (id spool.SpoolID, err error) {
+	o, err := Open(ctx, cfg)
+	if err != nil {
+		return id, err
+	}
+	defer func() { err = errors.Join(err, o.Close()) }()
+	for _, q := range o.Queues() {
+		if err := q.flagQueued(); err != nil {
+			return id, err
+		}
+	}
+	id = spool.NewSpoolID()
+	return id, writeID(o.dirs.relay, id)
 }

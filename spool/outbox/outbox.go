@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
@@ -208,3 +210,61 @@ func (o *Outbox) release() error {
 // claimedQueues returns the queues and the directories of version 1. The caller must hold claims.mu or
 // be the only user of the outbox.
 func (o *Outbox) claimedQueues() []*Queue { return append(o.queues.all(), o.adopter.queues...) }
+
+// dirs holds the open directories of an outbox; see the package comment.
+type dirs struct {
+	lock                      *os.File
+	root                      *disk.Tree // the outbox itself
+	relay, queues, dead, done disk.Dir
+	shared                    disk.SyncedDir // the bodies of shared files
+	wasLink                   bool           // the path of root was a symbolic link when it was opened; see disk.CheckAtPath
+}
+
+// close closes the directories that are open, and releases the lock last.
+func (ds *dirs) close() error {
+	var errs []error
+	for _, d := range []disk.Dir{ds.shared.Dir, ds.queues, ds.done, ds.dead, ds.relay} {
+		if d != nil {
+			errs = append(errs, d.Close())
+		}
+	}
+	if ds.root != nil {
+		errs = append(errs, ds.root.Close())
+	}
+	if ds.lock != nil {
+		errs = append(errs, disk.Unlock(ds.lock))
+	}
+	return errors.Join(errs...)
+}
+
+// callGate keeps Close from closing a directory that a call is using. Calls may be nested.
+type callGate struct {
+	mu     sync.RWMutex // read-locked by each call, and write-locked only by close
+	closed bool         // guarded by mu
+}
+
+// enter registers a call. It returns spool.ErrClosed once close has been called. After a nil error,
+// the caller must call leave.
+func (g *callGate) enter() error {
+	if !g.mu.TryRLock() { // RLock would wait for close, which may be waiting for the enclosing call
+		return spool.ErrClosed
+	}
+	if g.closed {
+		g.mu.RUnlock()
+		return spool.ErrClosed
+	}
+	return nil
+}
+
+func (g *callGate) leave() { g.mu.RUnlock() }
+
+// close waits for the calls in progress. The first close then calls release.
+func (g *callGate) close(release func() error) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closed {
+		return nil
+	}
+	g.closed = true
+	return release()
+}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -295,5 +296,26 @@ func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 		if err := call(); !errors.Is(err, spool.ErrClosed) {
 			t.Errorf("%s after Close: %v, want ErrClosed", name, err)
 		}
+	}
+}
+
+// A retry of dead letters calls Queue.Move, for example.
+func TestNestedCallDoesNotDeadlockWithClose(t *testing.T) {
+	var g callGate
+	if err := g.enter(); err != nil {
+		t.Fatal(err)
+	}
+	closed := make(chan error)
+	go func() { closed <- g.close(func() error { return nil }) }()
+	for g.enter() == nil { // until close waits for the enclosing call
+		g.leave()
+		runtime.Gosched()
+	}
+	g.leave()
+	if err := <-closed; err != nil {
+		t.Fatal(err)
+	}
+	if err := g.enter(); !errors.Is(err, spool.ErrClosed) {
+		t.Errorf("call after close: %v, want ErrClosed", err)
 	}
 }

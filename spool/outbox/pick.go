@@ -3,7 +3,9 @@ package outbox
 import (
 	"context"
 	"errors"
+	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -95,4 +97,59 @@ func (o *Outbox) MayBeCopy(it Item) bool {
 	defer o.calls.leave()
 	_, resent := o.resent.originalOf(it.Name, it.stat)
 	return resent
+}
+
+// Staged is a complete and durable file that no process writes to.
+type Staged struct {
+	Entry string // its name in the directory that holds it
+	Name  string // the name under which it is sent
+	To    []intake.Recipient
+}
+
+// Enqueue durably moves files into their queues. The directory "from" must be on the outbox's file system. A file that
+// has no recipient or whose claim fails stays there.
+//
+// After an error, the outbox may still move the files, so "from" must stay open and unchanged until a later call has
+// succeeded or the outbox is closed. That call needs no files.
+func (o *Outbox) Enqueue(from disk.Dir, files []Staged) error {
+	if err := o.calls.enter(); err != nil {
+		return err
+	}
+	defer o.calls.leave()
+	if err := o.claims.acquire(); err != nil {
+		return err
+	}
+	defer o.claims.release()
+	if len(files) == 0 {
+		return nil
+	}
+	// Without the sync, a power cut could keep a queued file's old name too.
+	c := &claimBatch{alloc: o.ids.begin(), state: batchRequeued, onQueued: func([]*claim) error { return from.Sync() }}
+	for _, f := range files {
+		if len(f.To) > 0 {
+			c.files = append(c.files, &claim{File: &intake.File{Name: f.Name, To: f.To}, id: o.ids.next(false), from: from, fromName: f.Entry})
+		}
+	}
+	return o.claims.enqueue(c)
+}
+
+// BeginFlush notifies the outbox that its node stops after the given time. See [intake.Finder.BeginFlush].
+func (o *Outbox) BeginFlush(flush time.Duration) { o.finder.BeginFlush(flush) }
+
+// FlushWait returns the longest time for which a closed file must be unchanged during a flush of the given length,
+// because its writers cannot be seen. It returns 0 if the outbox never waits for that reason.
+func (o *Outbox) FlushWait(flush time.Duration) time.Duration {
+	if !o.finder.MayMissWriters() {
+		return 0
+	}
+	return o.finder.FlushWait(flush)
+}
+
+// UnfinishedHidden returns the hidden files that a program may still publish. See [intake.Finder.UnfinishedHidden].
+func (o *Outbox) UnfinishedHidden(ctx context.Context, quiet time.Duration) ([]string, error) {
+	if err := o.calls.enter(); err != nil {
+		return nil, err
+	}
+	defer o.calls.leave()
+	return o.finder.UnfinishedHidden(ctx, quiet, o.cfg.Archive)
 }

@@ -103,6 +103,21 @@ func (q *Queue) RecordRetained(seq uint64) {
 	q.bound.raiseAhead(seq)
 }
 
+// flagQueued raises the queue's [retainedBound] to its last file.
+func (q *Queue) flagQueued() error {
+	var last uint64
+	err := disk.Each(q.dir, func(e disk.Entry) error {
+		if _, seq, _, isFile := spool.CutFileName(e.Name); isFile {
+			last = max(last, seq)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return q.bound.raiseTo(last)
+}
+
 // RetainedEarlier reports whether an earlier run may have retained an item of this queue. It never waits for the disk.
 func (q *Queue) RetainedEarlier(it Item) bool {
 	return it.FromEarlierRun && it.ID.Seq <= q.bound.earlier
