@@ -15,8 +15,8 @@
 //	takeover.go    compares copied files with the files that another program has left
 //	verify.go      extends that comparison to the files that the sender has delivered
 //	processed.go   reports whether files are processed, and forgets lost files
-//	withdraw.go    withdraws, restores and removes the unread files of a worker
-//	backlog.go     counts those files on demand
+//	withdraw.go    withdraws, restores and removes the unread files of a worker, and discards cancelled files
+//	unread.go      counts the unread files on demand
 //	status.go      reports counters, errors and warnings
 //	recover.go     recovers after a crash or a disk error
 //	continuity.go  forgets the absent files of an inbox that was away, copied or restored
@@ -24,23 +24,23 @@
 //
 // They use these types:
 //
-//	layout         layout.go, tree.go      checks names and maps them to paths
+//	layout         layout.go               checks names and maps them to paths
 //	owners         owners.go               binds outbox ids to senders
 //	tallies        tallies.go              counts the files of each copied directory
-//	staging        stage.go, order.go      stores the content of one upload
+//	staging        stage.go                stores the content of one upload
 //	partStore      partial.go              keeps and removes interrupted uploads
 //	tagStore       tag.go, version.go      composes and reads tags, and orders versions by them
 //	syncer         sync.go                 makes stage files durable
 //	publisher      publish.go, failure.go  publishes groups, and reopens the inbox after a disk error
-//	renamer        names.go                resolves name conflicts and renames a group into the inbox
+//	renamer        renamer.go              resolves name conflicts and renames a group into the inbox
 //	obstacleSet    obstacle*.go            classifies the errors of a path, and finds the entry that causes them
 //	numbering      numbered.go             gives files their numbers
 //	ledger         ledger*.go, row.go      records the published items
 //	index          index.go                holds the state of items in memory
-//	dirs           dirs.go, inherit.go     holds the directories open
-//	health         health.go               remembers the causes of failures
+//	dirs           dirs.go                 holds the directories open
+//	health         status.go               remembers the causes of failures
 //	runStore       runs*.go                keeps one run of each job
-//	withdrawals    withdrawals.go          lists the withdrawn files
+//	withdrawals    withdrawals.go          lists the withdrawn files, and reserves their names
 //	unreadScanner  unread.go               counts the unread files
 //
 // # Terms
@@ -96,9 +96,9 @@
 //	      plain.<random>           content of an upload without an idempotency key
 //	      held.<run>.<hash>        a result that waits for the rest of its run; <hash> is of its path
 //	      probe                    a short-lived test file
-//	      probe.new                left by versions 0.3.0 to 0.7.0; see writeahead.go
-//	    .new.stage/                second links to the stage files, while inherit.go replaces stage/
-//	    reserved/                  the names that a worker gives to no new file; see reserved.go
+//	      probe.new                left by versions 0.3.0 to 0.7.0; see recover.go
+//	    .new.stage/                second links to the stage files, while dirs.go replaces stage/
+//	    reserved/                  the names that a worker gives to no new file; see withdrawals.go
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger
 //	      <random>.<name>.reason.json  why it was moved here

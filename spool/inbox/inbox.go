@@ -238,7 +238,7 @@ func (in *Inbox) openLedger(mustExist bool) (made bool, err error) {
 }
 
 // confirmLedger makes the ledger durable before files are removed based on its content. It commits
-// the valid write-ahead row of an earlier version (see writeahead.go), or else an empty transaction.
+// the valid write-ahead row of an earlier version (see recover.go), or else an empty transaction.
 // After a kill or a failed sync, the last commit may exist only in the page cache. A new commit is
 // needed because a sync after a failed sync reports success without writing the lost pages. If
 // there is no space for an empty commit, it falls back to a sync.

@@ -50,6 +50,15 @@ func (l layout) senderDir(from string) string {
 	return cmp.Or(from, spool.UnknownSender)
 }
 
+// modeOf returns the mode of a published file. The sender decides only whether its readers may execute it.
+func (l layout) modeOf(a spool.Arrival) fs.FileMode {
+	if !a.Executable || l.dirs.hasWindowsNames {
+		return l.cfg.FileMode
+	}
+	readers := l.cfg.FileMode & 0o444
+	return l.cfg.FileMode | readers>>2
+}
+
 // checkName rejects an arrival whose name the layout does not allow. It does not access the disk.
 func (l layout) checkName(a spool.Arrival) error {
 	check := spool.CheckName
@@ -65,6 +74,25 @@ func (l layout) checkName(a spool.Arrival) error {
 	}
 	if most := spool.MaxNameBytes - spool.NumberBytes; l.cfg.Numbered && len(a.Name) > most {
 		return fmt.Errorf("%w: longer than %d bytes, the limit of a numbered inbox", spool.ErrName, most)
+	}
+	return nil
+}
+
+// checkPath applies the inbox's rule for paths.
+func (l layout) checkPath(path string) error {
+	if l.cfg.Tree {
+		return spool.CheckTreePath(path)
+	}
+	return spool.CheckPath(path)
+}
+
+// checkKind rejects an executable file unless the inbox accepts a tree, and a directory with content.
+func (l layout) checkKind(a spool.Arrival) error {
+	switch {
+	case a.Executable && !l.cfg.Tree:
+		return fmt.Errorf("%w: only an inbox with `tree` accepts an executable file", spool.ErrName)
+	case spool.IsDirectory(a.Name) && a.Size != 0:
+		return fmt.Errorf("%w: ends with a slash, but a directory must have the size 0", spool.ErrName)
 	}
 	return nil
 }

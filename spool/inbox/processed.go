@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"strings"
 
 	"go.etcd.io/bbolt"
 
@@ -141,6 +142,35 @@ func (in *Inbox) Knows(key string) (bool, error) {
 	defer in.index.leave()
 	_, state, err := in.findPublished(key)
 	return state != rowNone, err
+}
+
+// CountRetained counts the files that an outbox of another node has sent and not settled, and thus still has. It reads
+// the whole ledger, so pass all ids in one call. Without ownNodeID, the outboxes of every node count.
+func (in *Inbox) CountRetained(ids []spool.TrackingID, ownNodeID string) (files int, _ error) {
+	if err := in.enterAvailable(); err != nil {
+		return 0, err
+	}
+	defer in.index.leave()
+	keys, err := in.ledger.Load().keysOf(ids)
+	if err != nil {
+		return 0, err
+	}
+	isRetained := map[spool.TrackingID]bool{}
+	for _, k := range keys {
+		r, state, err := in.find(k)
+		if err != nil {
+			return 0, err
+		}
+		isUnsettled := state == rowPrepared || state == rowDelivered
+		isOwn := ownNodeID != "" && strings.HasSuffix(r.provenance.Hops, ownNodeID)
+		isRetained[k.trackingID()] = k.kind == keyItem && isUnsettled && !isOwn
+	}
+	for _, id := range ids {
+		if isRetained[id] {
+			files++
+		}
+	}
+	return files, nil
 }
 
 // Forget durably deletes the ledger's record of published files that their consumer has lost. Their state

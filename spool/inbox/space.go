@@ -87,18 +87,3 @@ func (s *staging) releaseSpace(n int64) {
 // shortageTime is how long an inbox rejects all files to keep its reserve before it reports that. Shorter rejections
 // only slow the senders down to the consumer's pace.
 const shortageTime = 5 * time.Minute
-
-// Shortage says why the inbox has rejected all files for minutes although its reserve is free. It returns "" otherwise.
-// [Stats] reports a disk that is full.
-func (in *Inbox) Shortage() string {
-	f := in.health.shortages.current()
-	if f == nil || f.at.Sub(f.since) < shortageTime {
-		return ""
-	}
-	st := in.Stats()
-	shortage := disk.Space{FreeBytes: st.FreeBytes, TotalBytes: st.SizeBytes}.Shortage(st.ReserveBytes, f.size)
-	if shortage == "" || st.Full != "" {
-		return ""
-	}
-	return fmt.Sprintf("the disk has no space for a file that needs %d bytes: %s", f.size, shortage)
-}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -304,4 +305,47 @@ func (n *renamer) renameOne(s *staging) (unpublished bool, err error) {
 		return true, fmt.Errorf("%q: %w", r.publishedAs, spool.ErrDirectoryInTheWay)
 	}
 	return true, n.in.dirs.nameError(err)
+}
+
+// createDirectory begins S6 for a directory. An existing directory stays as it is.
+//
+// An empty directory is an item without content, so it shares the ledger, the receipts and the recovery of files. It is
+// created in place, because the rename of a staged directory would replace an existing directory or fail. The inbox
+// never removes a directory, because the consumer may be about to use it.
+func (n *renamer) createDirectory(name string) error {
+	if err := n.in.layout.checkWindowsPath(name); err != nil {
+		return err
+	}
+	path := strings.TrimSuffix(name, "/")
+	dir, err := n.in.dirs.root.EnsureDir(path)
+	if errors.Is(err, spool.ErrUnsafe) {
+		return notADirectory(path)
+	}
+	if err != nil {
+		return n.in.dirs.nameError(err)
+	}
+	_ = dir.Close() // finishDirectories syncs it
+	n.in.dirs.root.MarkUnsynced(name)
+	return nil
+}
+
+// finishDirectories completes S6 for the directories among the items. Recovery treats an item without a stage file as
+// published, so the directories are durable before their stage files are removed.
+func (n *renamer) finishDirectories(done []*staging) error {
+	isDirectory := func(s *staging) bool { return spool.IsDirectory(s.row.name) }
+	if !slices.ContainsFunc(done, isDirectory) {
+		return nil
+	}
+	if err := n.in.dirs.root.Sync(); err != nil {
+		return err
+	}
+	for _, s := range done {
+		if !isDirectory(s) {
+			continue
+		}
+		if err := n.in.dirs.stage.Remove(s.row.key.stageName()); err != nil {
+			return err
+		}
+	}
+	return n.in.dirs.stage.Sync()
 }
