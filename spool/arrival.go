@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 )
 
@@ -212,4 +213,63 @@ func (d *Digest) UnmarshalText(text []byte) error {
 	}
 	copy(d[:], raw)
 	return nil
+}
+
+// Proof says how the sender of a file has authenticated itself. Its values are stored in ledgers.
+type Proof byte
+
+// The kinds of proof.
+const (
+	ProofUnavailable Proof = iota // the collector has no network key, so no sender can authenticate
+	ProofNone                     // the sender presented no credentials
+	ProofMember                   // the sender has the network key
+	ProofToken                    // the sender presented a token, or a certificate that was issued for a token
+)
+
+// Sender describes the credentials with which a file was sent. Unlike [Arrival.Hops], it holds nothing
+// that the sender merely states. The texts are empty unless Proof is ProofToken.
+type Sender struct {
+	Proof Proof
+	Token string // id of the token
+	Name  string // the name that the token was issued for; may be empty
+	Node  string // id of the client node, if the sender presented a certificate
+}
+
+// The names of senders that have no name of their own. No node or site has a name that begins with an underscore.
+const (
+	// TokenSenderPrefix precedes the id of a token that was issued without a name.
+	TokenSenderPrefix = "_token-"
+	// NodeSenderPrefix precedes the id of a node whose name the collector does not know.
+	NodeSenderPrefix = "_node-"
+	// UnknownSender is the name of any other sender.
+	UnknownSender = "_unknown"
+)
+
+// BySenderFlag is the name of a flag file in the directory .relay of an inbox. The file exists if
+// the inbox had a directory for each sender when a node last opened it.
+const BySenderFlag = "by-sender"
+
+// scopeSeparator cannot occur in an idempotency key, which is printable ASCII.
+const scopeSeparator = "\x00"
+
+// ScopedKey combines an idempotency key with a scope, so that an inbox can distinguish equal keys
+// from different senders. The scope is any text that identifies the sender, for example the id of
+// its token. It is unrelated to the permissions of a token, which are also called scopes. The
+// idempotency key is returned unchanged if either argument is empty.
+//
+// If the idempotency key is an item's [ID], an inbox ignores the scope. Ids are already unique, and
+// a retry must be recognized even if the uploader's token was replaced in between.
+func ScopedKey(scope, key string) string {
+	if scope == "" || key == "" {
+		return key
+	}
+	return scope + scopeSeparator + key
+}
+
+// BareKey returns an idempotency key without the scope that [ScopedKey] added.
+func BareKey(key string) string {
+	if scope, bare, scoped := strings.Cut(key, scopeSeparator); scoped && scope != "" && bare != "" {
+		return bare
+	}
+	return key
 }

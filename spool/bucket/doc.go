@@ -22,7 +22,7 @@
 //	  .bucket/
 //	    =<prefix>/                     the stage, one for each prefix
 //	      lock                         flock held by the Maker that uses the stage
-//	      <day>.<slot>.<seq>.journal   entries, see journal.go; not synced
+//	      <day>.<slot>.<seq>.journal   entries, see slice.go; not synced
 //	      .new.<name of the .whole>    content, being written
 //	      <day>.<slot>.<seq>.whole     content, complete and durable
 //	      <day>.<slot>.<seq>.damaged   a journal that contains invalid records

@@ -1,5 +1,7 @@
 package message
 
+import "strings"
+
 // Kind is the kind of a Subject. Its values appear in JSON.
 type Kind string
 
@@ -87,3 +89,13 @@ func Choice(placeholder string) Subject { return Subject{Kind: KindChoice, ID: p
 
 // String renders the subject like [Text.String].
 func (s Subject) String() string { return Text{{Subject: &s}}.String() }
+
+// ShortName returns the name of a collector as an operator reads it. If a node has a cluster of its own,
+// the name does not repeat itself: "shop-1 on shop-1" becomes "shop-1". The JSON fields for names have the full name.
+func ShortName(name string) string {
+	cluster, rest, _ := strings.Cut(name, " on ")
+	if node, _, _ := strings.Cut(rest, " ("); node == cluster {
+		return rest
+	}
+	return name
+}
