@@ -272,3 +272,65 @@ func (rt *retention) hasWorker() bool {
 	defer rt.mu.Unlock()
 	return slices.ContainsFunc(rt.holders, func(h *holder) bool { return h.target.isWorker })
 }
+
+// slotsInterest is how long a call of [Uploader.FreeSlots] keeps the polls of a cluster's workers going.
+const slotsInterest = 10 * time.Second
+
+// FreeSlots returns the number of further files that the workers of a cluster would begin at once. Files of this outbox
+// that are on their way, or that wait at another worker, count against it. It is 0 if the cluster is no pool of workers.
+//
+// The first result after a pause may be 0, because the call only starts the polls. It never waits for the disk.
+func (u *Uploader) FreeSlots(cluster fsm.ClusterName) int {
+	u.mu.Lock()
+	b := u.router.balancers[cluster]
+	u.mu.Unlock()
+	if b == nil {
+		return 0
+	}
+	now := time.Now()
+	b.slotsAskedAt.Store(&now)
+	u.wakeBalancer(cluster)
+	cl := u.clusterView(cluster)
+	views, _ := cl.views(now)
+	free := -cl.unassigned
+	for _, v := range views {
+		switch {
+		case v.kind == kindOther, !cl.isModeOne:
+			return 0
+		case v.isCurrent && v.isHealthy:
+			free += v.FreeSlots()
+		}
+		if mayMove := v.State != balance.Unsure; mayMove {
+			free -= min(v.held+v.Unsent, v.Waiting())
+		}
+	}
+	return max(0, free)
+}
+
+// NonWorkers returns the active collectors that lack the option worker, although another active collector of their
+// cluster has it. Such a collector ends the balancing of its cluster. The result follows the collectors' last responses.
+func (u *Uploader) NonWorkers() (all []fsm.Collector) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for name := range u.router.balancers {
+		if cluster := u.router.Table.Clusters[name]; cluster.Mode == fsm.ModeOne {
+			all = append(all, nonWorkersOf(cluster, u.router.listed[name])...)
+		}
+	}
+	return all
+}
+
+// nonWorkersOf is [Uploader.NonWorkers] for one cluster and its queues.
+func nonWorkersOf(cluster fsm.Cluster, queues []*queue) []fsm.Collector {
+	byKind := map[collectorKind][]fsm.Collector{}
+	for _, q := range queues {
+		if c, _ := cluster.Collector(q.id); c.State == fsm.StateActive {
+			kind := q.worker.view(time.Now()).kind
+			byKind[kind] = append(byKind[kind], c)
+		}
+	}
+	if len(byKind[kindWorker]) == 0 {
+		return nil
+	}
+	return byKind[kindOther]
+}

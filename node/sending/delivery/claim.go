@@ -1,10 +1,13 @@
 package delivery
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
@@ -98,4 +101,31 @@ func (u *Uploader) attach(files *outbox.Queue) {
 		u.router.unassigned[cluster] = uq
 		u.wg.Go(uq.loop)
 	}
+}
+
+// Enqueue is [outbox.Outbox.Enqueue]. It chooses the collectors of an unassigned file as it does for a new file.
+func (u *Uploader) Enqueue(from disk.Dir, files []outbox.Staged) error {
+	defer u.endClaim()
+	for i, f := range files {
+		files[i].To = u.resolveUnassigned(f)
+	}
+	return u.outbox.Enqueue(from, files)
+}
+
+func (u *Uploader) resolveUnassigned(f outbox.Staged) (resolved []intake.Recipient) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, to := range f.To {
+		var chosen []intake.Recipient
+		if cluster, collector, _ := outbox.CutQueueName(to.Queue); collector == "" {
+			chosen, _ = u.router.recipientsIn(u.router.Table.Clusters[fsm.ClusterName(cluster)], f.Name, false)
+		}
+		if len(chosen) == 0 {
+			resolved = append(resolved, to)
+		} else {
+			resolved = append(resolved, chosen...)
+		}
+	}
+	slices.SortFunc(resolved, func(a, b intake.Recipient) int { return cmp.Compare(a.Queue, b.Queue) })
+	return slices.CompactFunc(resolved, func(a, b intake.Recipient) bool { return a.Queue == b.Queue })
 }

@@ -306,16 +306,6 @@ func noneAvailable(cluster fsm.ClusterName, queues []*queue) spool.Condition {
 	return c
 }
 
-// failureWith describes the failure of the queue's collector. It returns nil unless the collector fails with code.
-func (q *queue) failureWith(code string) message.Text {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if !q.collector.failing() || q.collector.failureCode() != code {
-		return nil
-	}
-	return diagnosis{q: q}.failure()
-}
-
 // diskCondition describes a failing operation on the files of an outbox.
 func diskCondition(err error, ob *outbox.Outbox) spool.Condition {
 	if errors.Is(err, spool.ErrInUse) {

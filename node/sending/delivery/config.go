@@ -3,12 +3,16 @@ package delivery
 import (
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/copydir"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -76,4 +80,80 @@ func (r Routes) pauseOf(cluster fsm.ClusterName, collector fsm.CollectorID) spoo
 		return spool.Condition{}
 	}
 	return r.Paused(cluster, collector)
+}
+
+// AwaitsWorker reports whether a cluster is a pool in which no worker takes new files. Its files are then claimed for the
+// unassigned queue, where they age and can be cancelled like any other job.
+func (r Routes) AwaitsWorker(name fsm.ClusterName) bool {
+	cl := r.Table.Clusters[name]
+	takesFiles := func(c fsm.Collector) bool { return c.State != fsm.StateDraining }
+	if cl.Mode != fsm.ModeOne || slices.ContainsFunc(cl.Collectors, takesFiles) {
+		return false
+	}
+	return r.Table.InvitesWorkers(name) || slices.Contains(r.Pools, name)
+}
+
+// ForCopier returns the routes of a copied directory.
+func (r Routes) ForCopier() copydir.Routes {
+	out := copydir.Routes{Selection: r.Selection, Urgent: r.Urgent, Targets: map[string][]string{}, Listed: map[string]bool{}}
+	for name, cl := range r.Table.Clusters {
+		for _, c := range cl.Collectors {
+			out.Listed[outbox.QueueName(string(name), "")] = true
+			out.Listed[outbox.QueueName(string(name), string(c.ID))] = true
+		}
+	}
+	for _, name := range r.Selectable() {
+		unassigned := outbox.QueueName(string(name), "")
+		out.Targets[unassigned] = copyTargets(r.Table.Clusters[name])
+		if r.AwaitsWorker(name) {
+			out.Targets[unassigned] = []string{unassigned}
+			out.Listed[unassigned] = true
+			out.EmptyPools = append(out.EmptyPools, unassigned)
+		}
+	}
+	out.Admit = func(f intake.File) (routed intake.File) {
+		routed.To, routed.Reason = r.unassignedRecipients(f, out.Targets)
+		return routed
+	}
+	return out
+}
+
+// Selectable returns the clusters that the rules may choose.
+func (r Routes) Selectable() []fsm.ClusterName {
+	if named := r.Rules.Named(); len(named) > 0 {
+		return named
+	}
+	return r.Table.Names()
+}
+
+func copyTargets(cl fsm.Cluster) (targets []string) {
+	for _, c := range cl.Collectors {
+		switch {
+		case c.State == fsm.StateDraining:
+		case routing.IsAll(cl.Mode):
+			targets = append(targets, outbox.QueueName(string(cl.Name), string(c.ID)))
+		default:
+			return []string{outbox.QueueName(string(cl.Name), "")}
+		}
+	}
+	return targets
+}
+
+// unassignedRecipients is like router.recipients, but leaves the choice of collectors open.
+func (r Routes) unassignedRecipients(f intake.File, targets map[string][]string) (to []intake.Recipient, _ intake.Reason) {
+	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
+	for _, name := range clusters {
+		unassigned := intake.Recipient{Queue: outbox.QueueName(string(name), "")}
+		switch cl, isKnown := r.Table.Clusters[name]; {
+		case !isKnown:
+			return nil, reasonUnknownCluster(name)
+		case len(cl.Collectors) == 0 && len(targets[unassigned.Queue]) == 0:
+			return nil, reasonNoCollectors(name)
+		case len(targets[unassigned.Queue]) == 0:
+			return nil, reasonAllDraining(name)
+		case !slices.Contains(to, unassigned):
+			to = append(to, unassigned)
+		}
+	}
+	return to, reason
 }

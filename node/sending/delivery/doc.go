@@ -12,32 +12,32 @@
 //     the queue's watermarks (request.go, offers.go, reader.go, package link).
 //  6. The result of each file decides what becomes of it (results.go, triage.go).
 //  7. A published file is removed from the queue (queuedir.go). The last queue to release it
-//     deletes the data. Any other file is retried, given to another collector (failover.go,
-//     standin.go), or made a dead letter.
+//     deletes the data. Any other file is retried, given to another collector (failover.go),
+//     or made a dead letter.
 //
 // If the collector acknowledges processed files, the queue retains a published file and asks for its
 // state. Step 7 follows when the file is processed. If the collector loses the file, the queue forgets
-// the receipt and sends the file again (retained.go, query.go). A retained file is synced (durable.go),
+// the receipt and sends the file again (retained.go, query.go). A retained file is synced,
 // and becomes a dead letter if it is no longer the delivered content (differing.go).
 //
-// In a cluster of workers, new files go to the worker with the fewest unfinished files for each slot (worker_route.go).
+// In a cluster of workers, new files go to the worker with the fewest unfinished files for each slot (router.go).
 // A balancer follows the workers' loads (balancer.go, worker.go), and moves retained files to a worker that would begin
 // them sooner (move*.go). Package balance makes these decisions, and its design has the protocol. Package job has the
-// states of a retained file. The queue follows them (job_progress.go), and stores a failure (job_record.go).
+// states of a retained file. The queue follows them, and stores a failure (job_progress.go).
 //
 // Neither a collector failure nor a change to the table discards a queued file. A file leaves its
 // queue only through step 7, or when an operator moves or drops it (change.go).
 //
-// After a broken connection, an upload that makes progress shows that its collector is healthy (recovery.go).
+// After a broken connection, an upload that makes progress shows that its collector is healthy (request.go).
 //
-// The dead letters for a directory that an inbox cannot write to are retried without a command (unwritable.go, obstacle.go).
+// The dead letters for a directory that an inbox cannot write to are retried without a command (unwritable.go).
 //
 // An ordered outbox has one request in flight per queue, and its files never fail over (ordered.go).
 //
 // [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
 // collector in one cluster. An unassigned queue (unassigned.go) holds the unassigned files of a cluster.
 // Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go. Queues
-// and requests share one environment (environment.go), which needs no lock.
+// and requests share one environment (uploader.go), which needs no lock.
 //
 // The package knows neither the wire protocol nor where the table comes from. The layout on disk
 // belongs to package outbox.

@@ -2,6 +2,9 @@ package delivery
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -9,13 +12,19 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // A queue gives files to other collectors of its cluster in two ways. A file that the queue's collector certainly has
-// not published moves to another queue (this file). A file in doubt stays, and is sent to a stand-in (standin.go).
+// not published moves to another queue. A file in doubt stays, and is sent to a stand-in.
+//
+// A file is in doubt when its collector may have published it. Such a file is never moved to
+// another queue: a move gives it a new id, and the collector would not recognize the file if it
+// came back. The file stays in its queue, and that queue sends it to a stand-in, which is another
+// collector of the cluster. Every collector therefore sees the file under one id only.
 
 // failover decides when the files of a queue may leave its collector, and moves the files that are not in doubt.
 type failover struct {
@@ -194,4 +203,214 @@ func (q *queue) requeue(ctx context.Context, items []outbox.Item, to fsm.Collect
 // preferredFor returns the collector that the file's routing key selects among ids.
 func preferredFor(f *file, cl fsm.Cluster, ids []fsm.CollectorID) fsm.CollectorID {
 	return slices.MinFunc(ids, routing.Prefer(routing.KeyOf(cl, f.item.Name)))
+}
+
+// standInState records the fail-over of one file. A restart resets it.
+type standInState struct {
+	id      fsm.CollectorID // the stand-in that may have published the file; "" for none
+	since   time.Time       // when that doubt began
+	retryAt time.Time       // earliest time of the next attempt at any stand-in
+}
+
+// standIns sends the files of a queue that are in doubt to stand-ins, and remembers which collectors need the
+// queue's watermarks for that reason.
+type standIns struct {
+	env   *environment
+	queue *queue // has the files
+
+	mu        *sync.Mutex // the queue's mutex; guards the fields below
+	schedule  *schedule.Schedule[*file]
+	collector *collector
+	isBusy    bool     // a request to a stand-in is in flight
+	used      []*queue // the queues of the collectors that have acted as stand-ins
+}
+
+func newStandIns(q *queue) *standIns {
+	return &standIns{
+		env:       q.env,
+		queue:     q,
+		mu:        &q.mu,
+		schedule:  q.schedule,
+		collector: &q.collector,
+	}
+}
+
+// startRequest starts a request to a stand-in for files that have been in doubt for failover_after.
+// A queue has at most one such request in flight.
+func (s *standIns) startRequest() {
+	q := s.queue
+	now := time.Now()
+	cl, others := q.failover.substitutes(now)
+	others = q.uploader.withoutFull(q.cluster, others, now)
+	if len(others) == 0 {
+		return
+	}
+	period := s.env.period.Load()
+	id, due := s.takeDue(cl, others, period, now)
+	if len(due) == 0 {
+		return
+	}
+	if q.uploader.clusterView(q.cluster).invitesWorkers { // a restart must search for the jobs, as after a move
+		q.dir.files.RecordMoved(itemsOf(due))
+	}
+	standIn := q.uploader.queueOf(q.cluster, id)
+	r, ok := standIn.standInFor(q.dir, due, period)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.schedule.Requeue(due[len(r.Files):])
+	if !ok {
+		return
+	}
+	s.isBusy = true
+	s.addLocked(standIn)
+	q.startLocked(r)
+}
+
+// endRequest ends the request to a stand-in, after the directory has been updated.
+func (s *standIns) endRequest(standIn *queue, deliveredAny bool) {
+	if deliveredAny {
+		s.settleIfEmpty(standIn)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isBusy = false
+	await.Signal(s.queue.wake)
+}
+
+// settleIfEmpty sends a stand-in the watermarks of an empty queue, because no later request will carry them.
+func (s *standIns) settleIfEmpty(standIn *queue) {
+	if s.queue.dir.files.Empty() {
+		ctx, cancel := context.WithTimeout(s.env.ctx, settleTimeout)
+		defer cancel()
+		standIn.sendWatermarks(ctx, standInWatermarks(s.queue.dir.files))
+	}
+}
+
+// addLocked records a collector that needs the final watermarks.
+func (s *standIns) addLocked(standIn *queue) {
+	if !slices.Contains(s.used, standIn) {
+		s.used = append(s.used, standIn)
+	}
+}
+
+// usedLocked returns the queues of the collectors that need the final watermarks. The result stays valid without the mutex.
+func (s *standIns) usedLocked() []*queue { return s.used }
+
+// forgetLocked forgets the stand-ins whose queues are retired.
+func (s *standIns) forgetLocked(retired map[*queue]bool) {
+	s.used = slices.DeleteFunc(slices.Clone(s.used), func(standIn *queue) bool { return retired[standIn] })
+}
+
+// takeDue removes files that are due for the same stand-in from the schedule: small files, or one
+// large file. It returns none while a request to a stand-in is in flight.
+func (s *standIns) takeDue(
+	cl fsm.Cluster, others []fsm.CollectorID, period *sendPeriod, now time.Time,
+) (standIn fsm.CollectorID, due []*file) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isBusy {
+		return "", nil
+	}
+	var batch standInBatch
+	due = s.schedule.Remove(func(f *file, _ bool) bool {
+		isDue := !period.holds(f) && f.isDueForStandIn(s.collector.standInDelay(), now)
+		if !isDue || !batch.hasRoomFor(f) {
+			return false
+		}
+		id := s.collector.chooseStandIn(f, cl, others, now)
+		if id == "" || !batch.mayGoTo(id) {
+			return false
+		}
+		batch.add(f, id)
+		return true
+	})
+	return batch.standIn, due
+}
+
+// standInBatch describes the files that takeDue has chosen so far.
+type standInBatch struct {
+	standIn  fsm.CollectorID // "" while the batch is empty
+	files    int
+	hasLarge bool
+}
+
+// hasRoomFor reports whether a file may join the batch. A large file travels alone.
+func (b *standInBatch) hasRoomFor(f *file) bool {
+	if b.files == 0 {
+		return true
+	}
+	isFull := b.hasLarge || b.files == schedule.MaxBatchFiles
+	return !isFull && !schedule.IsLarge(f.item.Size)
+}
+
+// mayGoTo reports whether the batch may go to a stand-in. Its first file decides that.
+func (b *standInBatch) mayGoTo(id fsm.CollectorID) bool { return b.files == 0 || id == b.standIn }
+
+func (b *standInBatch) add(f *file, standIn fsm.CollectorID) {
+	b.standIn = standIn
+	b.files++
+	b.hasLarge = schedule.IsLarge(f.item.Size)
+}
+
+// chooseStandIn returns the collector that gets a file instead of c, or "" if the file has to wait. The
+// choice depends on the file's name, so a restart tends to repeat it and causes no further copy.
+func (c *collector) chooseStandIn(f *file, cl fsm.Cluster, others []fsm.CollectorID, now time.Time) fsm.CollectorID {
+	if s := f.standIn; s.id != "" && now.Sub(s.since) < c.failoverAfter {
+		if slices.Contains(others, s.id) {
+			return s.id
+		}
+		return ""
+	}
+	untried := f.untried(others)
+	if len(untried) == 0 { // every stand-in has failed once: start another round after a backoff
+		f.tried = nil
+		f.standIn.retryAt = now.Add(c.schedule.Backoff(f.attempts, 0))
+		return ""
+	}
+	return preferredFor(f, cl, untried)
+}
+
+// standInEpoch maps an epoch of the outbox to the epoch under which stand-ins know a queue's files.
+//
+// A stand-in cannot use a file's own id, because the watermark of the stand-in's own queue may have
+// passed it. The derived epoch has the watermarks of the file's queue. The mapping must never
+// change: collectors recognize a repeated file by it, also after the sender was upgraded.
+func standInEpoch(queue string, epoch uint64) uint64 {
+	sum := sha256.Sum256(fmt.Appendf(nil, "stand-in %016x %s", epoch, queue))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// standInKey returns the idempotency key of a queue's file at every stand-in.
+func standInKey(queue string, id spool.ID) string { return standInID(queue, id).String() }
+
+func standInID(queue string, id spool.ID) spool.ID {
+	id.Epoch = standInEpoch(queue, id.Epoch)
+	return id
+}
+
+// standInFor returns a request that carries the first of another queue's files to this queue's collector. ok is false,
+// and the request has no files, if the process has no file descriptors left for them.
+func (q *queue) standInFor(from *queueDir, files []*file, period *sendPeriod) (r *request, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Borrow(files, free) })
+	return q.newRequestLocked(scheduled, from, period), ok
+}
+
+// idAt returns the id under which a collector knows a file of this queue.
+func (q *queue) idAt(collector *queue, id spool.ID) spool.ID {
+	if collector == q {
+		return id
+	}
+	return standInID(q.name, id)
+}
+
+// standInWatermarks returns a queue's watermarks in the epochs that stand-ins know.
+func standInWatermarks(files *outbox.Queue) []spool.Watermark {
+	watermarks, _ := files.Watermarks(true)
+	for i := range watermarks {
+		watermarks[i].Epoch = standInEpoch(files.Name(), watermarks[i].Epoch)
+	}
+	return watermarks
 }

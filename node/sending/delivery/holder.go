@@ -7,10 +7,8 @@ import (
 	"time"
 	"unique"
 
-	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
-
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -116,26 +114,6 @@ type queryTarget struct {
 }
 
 func (t queryTarget) acceptsQueries() bool { return t.listed && !t.paused }
-
-func (q *queue) queryTarget() queryTarget {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	c := &q.collector
-	isLimited := q.worker.isLimited()
-	// A limited worker that drains gives its files back and deletes them, so they cannot wait for it.
-	waitsForEver := c.failoverAfter == fsm.FailoverNever && !(isLimited && c.draining)
-	return queryTarget{
-		link:       c.link,
-		node:       c.node,
-		listed:     c.listed,
-		paused:     !q.pause.OK(),
-		returns:    c.returns,
-		isWorker:   q.worker.isWorker(),
-		failsOver:  c.mode == fsm.ModeOne && !waitsForEver && !q.env.outbox.Ordered(),
-		isLimited:  isLimited,
-		isDraining: c.draining,
-	}
-}
 
 // setTarget applies news about the collector. An unreachable collector keeps its files, because it may only be
 // rebooting. A collector that has returned is asked at once, because its inbox may be new.

@@ -9,12 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
-
 	"golang.org/x/sync/errgroup"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -332,27 +331,4 @@ func (h *holder) apply(changes []jobChange) {
 	h.query = nil // its response may be older than the change
 	h.backoff.Reset()
 	h.queryAt = time.Now()
-}
-
-// enter makes Close cancel and await an operator's request. The caller must call leave.
-func (u *Uploader) enter(ctx context.Context) (_ context.Context, leave func(), err error) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.ctx.Err() != nil {
-		return nil, nil, spool.ErrClosed
-	}
-	u.wg.Add(1)
-	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(u.ctx, cancel)
-	return ctx, func() {
-		stop()
-		cancel()
-		u.wg.Done()
-	}, nil
-}
-
-func (u *Uploader) allQueues() []*queue {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return slices.Collect(maps.Values(u.queues))
 }

@@ -303,3 +303,34 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	}
 	return max(first.Sub(now), time.Millisecond)
 }
+
+// newRequestLocked returns a request to this queue's collector. from is the queue's own directory, unless the collector
+// acts as a stand-in.
+func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueDir, period *sendPeriod) *request {
+	c := &q.collector
+	r := &request{
+		Request:              scheduled,
+		env:                  q.env,
+		from:                 from,
+		to:                   q,
+		toStandIn:            from != q.dir,
+		period:               period,
+		link:                 c.link,
+		generation:           c.generation,
+		node:                 c.node,
+		legacy:               c.legacy,
+		hasEarlierWatermarks: c.hasEarlierWatermarks,
+		failure:              c.failure,
+		receipts:             c.receipts,
+		hasFollowUps:         q.followUps.isPending(),
+	}
+	q.followUps.keepOffered(r)
+	return r
+}
+
+// newRequest is newRequestLocked for a caller without the mutex.
+func (q *queue) newRequest(scheduled schedule.Request[*file], from *queueDir) *request {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.newRequestLocked(scheduled, from, q.env.period.Load())
+}

@@ -175,3 +175,14 @@ func mayStream(f *file) bool {
 	isFirstUpload := f.attempts == 0 && !f.resume
 	return f.item.Size >= minStreamedSize && isFirstUpload && f.digest == nil
 }
+
+// seedOf returns the seed that the offer of a file states, given the seed in its tag.
+func (r *request) seedOf(f *file, tagged spool.IDSeed) spool.IDSeed {
+	if tagged != "" && !r.env.cfg.IsCopied { // all versions of a file that is edited in place have the same tag
+		return tagged
+	}
+	if first, ok := r.from.files.FirstID(f.item); ok {
+		return spool.IDSeed(first.String())
+	}
+	return ""
+}

@@ -318,3 +318,32 @@ func (h *holder) recordStates(qu *query, states []spool.Processing) (changes []s
 	}
 	return changes
 }
+
+// hurry makes a query to each holder of a queue due.
+func (q *queue) hurry() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, h := range q.retention.holders {
+		h.queryAt = time.Now()
+	}
+	await.Signal(q.wake)
+}
+
+// queryBy makes the next query to a holder due at a time, but not within minOutcomePause of the last.
+func (q *queue) queryBy(to *queue, at time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, h := range q.retention.holders {
+		if h.to != to || len(h.files) == 0 {
+			continue
+		}
+		if at.IsZero() {
+			h.backoff.Reset()
+			h.isHurried = h.query != nil
+		}
+		if at := later(at, h.askedAt.Add(minOutcomePause)); at.Before(h.queryAt) {
+			h.queryAt = at
+			await.Signal(q.wake)
+		}
+	}
+}

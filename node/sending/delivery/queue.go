@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -325,4 +326,64 @@ func (q *queue) tryUnload() bool {
 	}
 	q.retryRemovals()
 	return unloaded
+}
+
+func (q *queue) queryTarget() queryTarget {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := &q.collector
+	isLimited := q.worker.isLimited()
+	// A limited worker that drains gives its files back and deletes them, so they cannot wait for it.
+	waitsForEver := c.failoverAfter == fsm.FailoverNever && !(isLimited && c.draining)
+	return queryTarget{
+		link:       c.link,
+		node:       c.node,
+		listed:     c.listed,
+		paused:     !q.pause.OK(),
+		returns:    c.returns,
+		isWorker:   q.worker.isWorker(),
+		failsOver:  c.mode == fsm.ModeOne && !waitsForEver && !q.env.outbox.Ordered(),
+		isLimited:  isLimited,
+		isDraining: c.draining,
+	}
+}
+
+func (q *queue) workerFacts() workerFacts {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := &q.collector
+	return workerFacts{
+		link:          c.link,
+		isNear:        c.link != nil && c.link.Path().Near,
+		isPaused:      !q.pause.OK(),
+		isDraining:    c.draining,
+		isHealthy:     q.stateLocked() == StateOK,
+		unsent:        q.depthLocked(),
+		failoverAfter: patience(c.failoverAfter),
+	}
+}
+
+// failureWith describes the failure of the queue's collector. It returns nil unless the collector fails with code.
+func (q *queue) failureWith(code string) message.Text {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.collector.failing() || q.collector.failureCode() != code {
+		return nil
+	}
+	return diagnosis{q: q}.failure()
+}
+
+// lateLocked returns how long the queue's oldest file has waited while it was allowed to go.
+func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
+	if !q.pause.OK() {
+		return 0
+	}
+	late = q.env.lateSince(oldest, q.resumedAt)
+	for f := range q.schedule.Waiting() { // urgent files come first, and need no window
+		if !f.Urgent() {
+			break
+		}
+		late = max(late, time.Since(later(f.item.Since, q.resumedAt)))
+	}
+	return late
 }

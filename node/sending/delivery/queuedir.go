@@ -245,3 +245,10 @@ func idsOf(items []outbox.Item) map[spool.ID]bool {
 	}
 	return ids
 }
+
+// keepFileIDs lets files keep their file ids through a move to another queue.
+func (d *queueDir) keepFileIDs(items []outbox.Item) {
+	if err := d.files.RecordFirstIDs(items); err != nil {
+		d.events.log.Warn("cannot record the ids of moved files, so they get new file ids", "queue", d.name, "err", err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/bits"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -201,3 +203,82 @@ func (b *buffers) get(n int64) *[]byte {
 
 // put returns a buffer to the pool. The caller must not use it afterwards.
 func (b *buffers) put(p *[]byte) { b.classes[classOf(int64(cap(*p)))].Put(p) }
+
+// maxSharedDigests limits the files whose digests are remembered. A full table forgets a random file.
+const maxSharedDigests = 4096
+
+// sharedDigests lets the queues of a shared file hash it once. It is safe for concurrent use, and the zero value is ready.
+type sharedDigests struct {
+	mu    sync.Mutex
+	files map[outbox.ContentID]*sharedDigest
+}
+
+type sharedDigest struct {
+	mu  longlock.Mutex // held while the file is hashed
+	sum *spool.Digest
+}
+
+// get returns the result of the first successful call of hash for the content.
+func (s *sharedDigests) get(id outbox.ContentID, hash func() (*spool.Digest, error)) (*spool.Digest, error) {
+	return s.entry(id).get(hash)
+}
+
+func (d *sharedDigest) get(hash func() (*spool.Digest, error)) (_ *spool.Digest, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.sum == nil {
+		d.sum, err = hash()
+	}
+	return d.sum, err
+}
+
+func (s *sharedDigests) entry(id outbox.ContentID) *sharedDigest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d := s.files[id]; d != nil {
+		return d
+	}
+	if s.files == nil {
+		s.files = map[outbox.ContentID]*sharedDigest{}
+	}
+	for other := range s.files {
+		if len(s.files) < maxSharedDigests {
+			break
+		}
+		delete(s.files, other)
+	}
+	s.files[id] = &sharedDigest{}
+	return s.files[id]
+}
+
+// OpenFiles is the budget of file descriptors for the batches of a process: a quarter of its
+// open-file limit. It is safe for concurrent use.
+type OpenFiles struct {
+	mu   sync.Mutex // acquired after queue.mu
+	free int        // may be negative, because each queue may always open a few files
+}
+
+// NewOpenFiles returns a budget for the process's open-file limit. A limit of 0 means unlimited.
+func NewOpenFiles(limit int) *OpenFiles {
+	if limit == 0 {
+		limit = math.MaxInt
+	}
+	return &OpenFiles{free: limit / 4}
+}
+
+// reserve calls start with the number of free descriptors, and subtracts the descriptors of the
+// resulting request. start must not block.
+func (o *OpenFiles) reserve(start func(free int) (schedule.Request[*file], bool)) (schedule.Request[*file], bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	r, ok := start(o.free)
+	o.free -= r.Descriptors
+	return r, ok
+}
+
+// release returns the descriptors of a finished request.
+func (o *OpenFiles) release(n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.free += n
+}

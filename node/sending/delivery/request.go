@@ -1,7 +1,10 @@
 package delivery
 
 import (
+	"errors"
+	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
@@ -42,32 +45,8 @@ type request struct {
 	took          time.Duration
 	windowClosed  bool // the end of the send window interrupted the request
 
-	synced   bool  // the files were synced before they were sent; see durable.go
+	synced   bool  // the files were synced before they were sent; see syncAhead
 	storeErr error // why the retained files or their receipts may not be durable
-}
-
-// newRequestLocked returns a request to this queue's collector. from is the queue's own directory, unless the collector
-// acts as a stand-in.
-func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueDir, period *sendPeriod) *request {
-	c := &q.collector
-	r := &request{
-		Request:              scheduled,
-		env:                  q.env,
-		from:                 from,
-		to:                   q,
-		toStandIn:            from != q.dir,
-		period:               period,
-		link:                 c.link,
-		generation:           c.generation,
-		node:                 c.node,
-		legacy:               c.legacy,
-		hasEarlierWatermarks: c.hasEarlierWatermarks,
-		failure:              c.failure,
-		receipts:             c.receipts,
-		hasFollowUps:         q.followUps.isPending(),
-	}
-	q.followUps.keepOffered(r)
-	return r
 }
 
 // isResumable reports whether the request is an upload that can be resumed, if its file has the given size.
@@ -191,4 +170,82 @@ func (r *request) summarize() schedule.Result {
 	}
 	summary.Failed = failed && !responded
 	return summary
+}
+
+// recoveryTime is how long a trial request must keep reading its file to show that the link works again. A
+// request without progress fails sooner on a LAN, and reads nothing while it waits on a slow link.
+//
+// The trial request after a broken connection may carry a file that takes hours. The collector must not
+// count as failing for that long.
+const recoveryTime = 10 * time.Second
+
+// watchRecovery returns the body for an offer. If the collector's link had broken before the request, the
+// body marks the collector as healthy once it has been read for recoveryTime. Other failures need a
+// response, because they may recur at the end of the upload.
+func (r *request) watchRecovery(o link.Offer) io.ReaderAt {
+	brokenLink := r.failure != nil && r.failure.Interrupted()
+	if !brokenLink || o.BodySize() <= schedule.MaxBufferedSize { // a smaller file is read before the link connects
+		return o.Body
+	}
+	return &watchedBody{
+		ReaderAt:  o.Body,
+		firstRead: sync.OnceValue(time.Now),
+		onProgress: sync.OnceFunc(func() {
+			r.to.updateCollector(func(c *collector) {
+				if c.failure == r.failure && c.generation == r.generation {
+					c.markHealthy()
+				}
+			})
+		}),
+	}
+}
+
+// watchedBody calls onProgress for each read that comes recoveryTime or more after the first read.
+type watchedBody struct {
+	io.ReaderAt
+	firstRead  func() time.Time
+	onProgress func()
+}
+
+// ReadAt implements io.ReaderAt.
+func (b *watchedBody) ReadAt(p []byte, offset int64) (int, error) {
+	if time.Since(b.firstRead()) >= recoveryTime {
+		b.onProgress()
+	}
+	return b.ReaderAt.ReadAt(p, offset)
+}
+
+const (
+	// codeGated is the code of a file that Config.MaySendResult keeps back. That is no failure and no attempt.
+	codeGated = "asking"
+	// gatePause is the time until such a file is checked again.
+	gatePause = 250 * time.Millisecond
+)
+
+var errGated = errors.New("the worker waits until the sender of its job confirms that the job is still wanted")
+
+// isGated reports whether a file is a result that must not be sent yet. It never waits for the job's sender, because the
+// other files of the request would wait too.
+func (r *request) isGated(f *file) bool {
+	maySend := r.env.cfg.MaySendResult
+	if maySend == nil || r.isMove { // a result that moves has reached an inbox already
+		return false
+	}
+	src, err := r.from.files.Open(f.item)
+	if err != nil {
+		return false // the reader gets the same error
+	}
+	job := spool.TrackingIDOf(src.Tag())
+	_ = src.Close() // only read
+	return job != "" && !maySend(job)
+}
+
+func wasGated(err error) bool { return errors.Is(err, errGated) }
+
+// delayGated returns a file that was kept back to the schedule.
+func (t *triage) delayGated(f *file) {
+	f.code = codeGated
+	f.reason = errGated.Error()
+	f.standIn.retryAt = t.now.Add(gatePause) // a request to a stand-in also takes delayed files
+	t.schedule.Delay(f, t.now.Add(gatePause))
 }

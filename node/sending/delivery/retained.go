@@ -1,12 +1,16 @@
 package delivery
 
 import (
+	"cmp"
+	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
@@ -274,4 +278,171 @@ func (rt *retention) endBackoffLocked(now time.Time) {
 			h.queryAt = now
 		}
 	}
+}
+
+// countEnded counts the covered files of a queue that are failed or final at their holders, and the failed ones alone.
+// A failure that is not settled counts only if its holder was asked since the given time, because an operator may have
+// retried the file there.
+func (q *queue) countEnded(covers func(*outbox.RetainedFile) bool, since time.Time) (ended, failed int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, h := range q.retention.holders {
+		isOutdated := h.askedAt.Before(since) && !h.target.hasLeft()
+		if h.failed+h.behind == 0 {
+			continue
+		}
+		for _, f := range h.files {
+			state := f.state().State
+			isEnded := f.job().IsSettled || (f.job().HasEnded() && !isOutdated)
+			if !isEnded || !covers(&f.RetainedFile) {
+				continue
+			}
+			ended++
+			if state == spool.ProcessingFailed {
+				failed++
+			}
+		}
+	}
+	return ended, failed
+}
+
+// syncAhead syncs the files before they are sent, if the collector is likely to ask for their retention. A power
+// cut then cannot damage a file that the collector has published. It costs no more than a sync after the receipt.
+//
+// A file is synced, and its receipt is stored, before it counts as retained. A collector that issues final
+// receipts causes neither step.
+func (r *request) syncAhead() {
+	if r.env.cfg.MaxAge <= 0 && r.expectsRetention() {
+		r.synced = true
+		r.storeErr = r.from.files.SyncContent(itemsOf(r.Files))
+	}
+}
+
+// expectsRetention reports whether the collector's last receipt has asked for retention. Before the first receipt,
+// the earlier runs of the queue decide.
+func (r *request) expectsRetention() bool {
+	if r.receipts == noReceipt {
+		return r.from.files.HasRetainedEarlier()
+	}
+	return r.receipts == retainingReceipt
+}
+
+// storeReceipts makes the files that the queue is about to retain durable, together with their receipts.
+//
+// After a failure the files are retained nevertheless, and the queue reports that. Only their processing
+// could free a full disk.
+func (r *request) storeReceipts() {
+	var receipts []outbox.Receipt
+	var items []outbox.Item
+	var highest uint64
+	for i, f := range r.Files {
+		if receipt := &r.results[i].Receipt; r.retains(i) {
+			receipts = append(receipts, outbox.Receipt{Item: f.item, Size: receipt.Size, SHA256: receipt.SHA256})
+			items = append(items, f.item)
+			highest = max(highest, f.item.ID.Seq)
+		}
+	}
+	if len(items) == 0 {
+		return
+	}
+	files := r.from.files
+	files.RecordRetained(highest)
+	if !r.synced {
+		r.storeErr = files.SyncContent(items)
+	}
+	r.storeErr = cmp.Or(r.storeErr, files.RecordReceipts(receipts))
+}
+
+// unstored describes the last failure of storeReceipts for the files of a holder.
+type unstored struct {
+	err   error
+	upTo  spool.ID  // no newer file is affected
+	since time.Time // the first failure
+}
+
+// unstoredSince returns since when the holder has had files that may not be durable. It is zero if it has none.
+func (h *holder) unstoredSince() time.Time {
+	if h.unstored.err == nil || len(h.files) == 0 || h.from.files.Compare(h.idOf(h.files[0]), h.unstored.upTo) > 0 {
+		return time.Time{}
+	}
+	return h.unstored.since
+}
+
+// preferOtherNodes returns the collectors of a cluster in mode one that may get files. It leaves out the collectors
+// on this node that acknowledge processed files, if another collector is healthy and accepts files.
+//
+// A retained file survives the loss of a machine only if its sender and its collector are on different machines.
+func (r *router) preferOtherNodes(queues []*queue) []*queue {
+	isHere := func(q *queue) bool { return r.RetainingHere[q.id] }
+	if len(r.RetainingHere) == 0 || !slices.ContainsFunc(queues, isHere) {
+		return queues
+	}
+	others := slices.DeleteFunc(slices.Clone(queues), isHere)
+	if slices.ContainsFunc(others, (*queue).acceptsUrgent) {
+		return others
+	}
+	return queues
+}
+
+// isOwnAddress reports whether a host:port belongs to this machine. It resolves no names.
+func (e *environment) isOwnAddress(address string) bool {
+	at, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return strings.HasPrefix(address, "localhost:")
+	}
+	return at.Addr().IsLoopback() || (e.cfg.OwnAddrs != nil && slices.Contains(e.cfg.OwnAddrs(), at.Addr().Unmap()))
+}
+
+func (q *queue) receipts() receiptKind {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.collector.receipts
+}
+
+// inboxOption is an option of an inbox, and the first release that has it.
+type inboxOption struct{ name, release string }
+
+// unprotected returns [Retained.Unprotected] for a queue. It is empty until the collector has issued a receipt.
+func (r *router) unprotected(q *queue) message.Text {
+	kind := q.receipts()
+	asksForRetention := func(other *queue) bool { return other.receipts() == retainingReceipt }
+	clusterRetainsNothing := kind == finalReceipt && !slices.ContainsFunc(r.listed[q.cluster], asksForRetention)
+	if kind == noReceipt || clusterRetainsNothing {
+		return nil
+	}
+	missing := inboxOption{name: "processed", release: "0.5.0"}
+	if slices.ContainsFunc(r.listed[q.cluster], func(other *queue) bool { return other.worker.isWorker() }) {
+		missing = inboxOption{name: "worker", release: "0.10.0"}
+	}
+	return q.unprotected(kind, r.RetainingHere[q.id], missing)
+}
+
+// unprotected is [router.unprotected] for a queue whose cluster retains files. kind describes the collector's last
+// receipt, and isHere says that the collector runs on this node. option makes an inbox like the others of its cluster.
+func (q *queue) unprotected(kind receiptKind, isHere bool, option inboxOption) message.Text {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	name := diagnosis{q: q}.collector()
+	switch {
+	case !q.collector.listed:
+		return nil
+	case q.collector.legacy:
+		return message.Format("%s runs bucket-relay for Node.js, which does not acknowledge processed files", name)
+	case kind == finalReceipt:
+		site := message.Choice("SITE")
+		if node := q.nodeNameLocked(); node != "" {
+			site = message.Site(node)
+		}
+		setting := string(q.cluster) + "," + option.name
+		return message.Format("%s does not acknowledge processed files, unlike other inboxes of its cluster; run %s, "+
+			"or for a site run %s; its node needs release %s", name, message.AddAtCollector(q.id, setting),
+			message.RunOnMember("sites set", site).With("--collect", message.Word(setting)), option.release)
+	case q.env.cfg.MaxAge > 0:
+		return message.Of("the outbox has max_age, so it deletes each file at its receipt")
+	case isHere:
+		return message.Format("%s runs on this node, so both copies of a file are on one machine", name)
+	case q.env.isOwnAddress(q.collector.endpoint.Address):
+		return message.Format("%s runs on this machine, so both copies of a file are on one machine", name)
+	}
+	return nil
 }

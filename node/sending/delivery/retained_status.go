@@ -241,3 +241,19 @@ func FailedRemedy(fsm.CollectorID) message.Text {
 		message.Run("dead ls").With("--workers"), message.Run("dead retry", id).With("--workers"),
 		message.Run("dead rm", id).With("--workers").With("--yes"))
 }
+
+// silentSinceLocked returns since when a worker that has unfinished files of the queue has not responded, or zero. The
+// age of those files says nothing, because a job may run for hours.
+func (rt *retention) silentSinceLocked() (since time.Time) {
+	for _, h := range rt.holders {
+		hasUnfinished := len(h.files) > h.failed+h.behind
+		isSilent := h.target.isWorker && h.target.acceptsQueries() && h.failures > 0
+		if !hasUnfinished || !isSilent {
+			continue
+		}
+		if since.IsZero() || h.failingSince.Before(since) {
+			since = h.failingSince
+		}
+	}
+	return since
+}

@@ -121,21 +121,6 @@ func (t *triage) sortInterrupted(r *request) {
 	t.schedule.Requeue(r.Files)
 }
 
-// lateLocked returns how long the queue's oldest file has waited while it was allowed to go.
-func (q *queue) lateLocked(oldest time.Time) (late time.Duration) {
-	if !q.pause.OK() {
-		return 0
-	}
-	late = q.env.lateSince(oldest, q.resumedAt)
-	for f := range q.schedule.Waiting() { // urgent files come first, and need no window
-		if !f.Urgent() {
-			break
-		}
-		late = max(late, time.Since(later(f.item.Since, q.resumedAt)))
-	}
-	return late
-}
-
 // lateLocked is like [queue.lateLocked]. The caller must hold the uploader's mutex.
 func (uq *unassignedQueue) lateLocked(r *router, oldest time.Time) time.Duration {
 	queues, paused := r.listed[uq.cluster], 0

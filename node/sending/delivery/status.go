@@ -2,8 +2,12 @@ package delivery
 
 import (
 	"cmp"
+	"io"
 	"maps"
+	"regexp"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -286,4 +290,175 @@ func (u *Uploader) Condition() spool.Condition {
 		return spool.Stuck(spool.CodeDisk, message.Format("cannot claim files from the outbox: %v", *err), diskRemedy(u.outbox))
 	}
 	return healthy
+}
+
+// Totals are the counters of a queue or an uploader since the uploader was opened.
+type Totals struct {
+	Delivered          uint64            // files that a collector has acknowledged
+	DeliveredBytes     uint64            // size of those files
+	Patched            uint64            // delivered files that were sent as patches
+	SavedBytes         uint64            // size of those files minus the size of their patches
+	PossibleDuplicates uint64            // delivered files that were flagged as possible duplicates
+	Superseded         uint64            // delivered files of which the inbox had a newer version
+	Moved              uint64            // delivered files that have then moved to another worker, once for each move
+	DeadLetters        uint64            // dead letters created; counted only for the uploader
+	Failures           map[string]uint64 // failed attempts by code
+	Times              spool.DeliveryTimes
+}
+
+// Totals returns the sum of the counters of all queues.
+func (u *Uploader) Totals() Totals {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	sum := Totals{DeadLetters: u.events.dead.Load(), Failures: map[string]uint64{}}
+	sum.merge(&u.retirement.totals)
+	for _, q := range u.queues {
+		q.addTotalsTo(&sum)
+	}
+	return sum
+}
+
+func (q *queue) addTotalsTo(sum *Totals) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	sum.merge(&q.totals)
+}
+
+func (t *Totals) countDelivery(f *file, now time.Time) {
+	t.Delivered++
+	t.DeliveredBytes += uint64(f.item.Size)
+	if f.patch.saved > 0 {
+		t.Patched++
+		t.SavedBytes += uint64(f.patch.saved)
+	}
+	if f.flagged {
+		t.PossibleDuplicates++
+	}
+	t.Times.Add(now.Sub(f.item.Since))
+}
+
+func (t *Totals) countMove(f *file) {
+	t.Moved++
+	if f.flagged {
+		t.PossibleDuplicates++
+	}
+}
+
+// A third-party collector can return arbitrary codes, and each code becomes a metric label. Codes
+// beyond maxCodes and malformed codes are therefore counted as codeOther.
+const (
+	maxCodes  = 32
+	codeOther = "other"
+)
+
+var validCode = regexp.MustCompile(`^[a-z][a-z0-9-]{0,39}$`)
+
+// countFailure counts n failed attempts. An attempt that the uploader canceled is not a failure.
+func (t *Totals) countFailure(code string, n uint64) {
+	if code == link.CodeCanceled {
+		return
+	}
+	if t.Failures == nil {
+		t.Failures = map[string]uint64{}
+	}
+	if _, known := t.Failures[code]; !known && (len(t.Failures) >= maxCodes || !validCode.MatchString(code)) {
+		code = codeOther
+	}
+	t.Failures[code] += n
+}
+
+func (t *Totals) merge(other *Totals) {
+	t.Delivered += other.Delivered
+	t.DeliveredBytes += other.DeliveredBytes
+	t.Patched += other.Patched
+	t.SavedBytes += other.SavedBytes
+	t.PossibleDuplicates += other.PossibleDuplicates
+	t.Superseded += other.Superseded
+	t.Moved += other.Moved
+	t.Times.Join(other.Times)
+	for code, n := range other.Failures {
+		t.countFailure(code, n)
+	}
+}
+
+// Progress describes the large files that are being sent.
+type Progress struct {
+	// SentBytes is how much of these files has been passed to the network. The slowest request for a file counts.
+	SentBytes int64
+	// Correction cancels the jumps of SentBytes when an upload fails or resumes. Only its changes are meaningful.
+	Correction int64
+	// TrafficBytes counts the content of all files once for each collector, and never decreases. A large file counts
+	// while it is sent, and a small file when it has its receipt.
+	TrafficBytes int64
+}
+
+// uploads follows the large files that are being sent. It is safe for concurrent use.
+type uploads struct {
+	correction atomic.Int64
+	traffic    atomic.Int64
+	active     sync.Map // of *upload, by *request
+}
+
+// upload is the body of one offer.
+type upload struct {
+	io.ReaderAt
+	all   *uploads
+	name  string
+	scale float64 // the bytes of the file for each byte of the body, which may be a patch
+	sent  atomic.Int64
+	next  atomic.Int64 // the end of the last read
+}
+
+// Progress never waits for a disk.
+func (u *Uploader) Progress() Progress {
+	slowest := map[string]int64{}
+	for _, value := range u.uploads.active.Range {
+		up := value.(*upload)
+		sent := up.sent.Load()
+		if other, isKnown := slowest[up.name]; !isKnown || sent < other {
+			slowest[up.name] = sent
+		}
+	}
+	p := Progress{Correction: u.uploads.correction.Load(), TrafficBytes: u.uploads.traffic.Load()}
+	for _, sent := range slowest {
+		p.SentBytes += sent
+	}
+	return p
+}
+
+// watch returns the body for the only offer of a request. The caller must call end.
+func (all *uploads) watch(r *request, o link.Offer) io.ReaderAt {
+	up := &upload{ReaderAt: o.Body, all: all, name: o.Name, scale: float64(o.Size) / float64(o.BodySize())}
+	all.active.Store(r, up)
+	return up
+}
+
+// countUnwatched adds the delivered offers to the traffic.
+func (all *uploads) countUnwatched(offers []link.Offer, results []spool.Result) {
+	for i, result := range results {
+		if result.Err == nil {
+			all.traffic.Add(offers[i].Size)
+		}
+	}
+}
+
+// end forgets the upload of a request, if it has one.
+func (all *uploads) end(r *request) {
+	value, isWatched := all.active.LoadAndDelete(r)
+	if isWatched && r.results[0].Err != nil {
+		all.correction.Add(value.(*upload).sent.Load())
+	}
+}
+
+// ReadAt implements io.ReaderAt. A read shows that the bytes before it have been sent.
+func (up *upload) ReadAt(p []byte, offset int64) (int, error) {
+	sent := int64(float64(offset) * up.scale)
+	previous := up.sent.Swap(sent)
+	if isJump := offset != up.next.Load(); isJump {
+		up.all.correction.Add(previous - sent)
+	}
+	n, err := up.ReaderAt.ReadAt(p, offset)
+	up.all.traffic.Add(int64(float64(n) * up.scale))
+	up.next.Store(offset + int64(n))
+	return n, err
 }

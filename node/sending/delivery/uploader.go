@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -225,4 +227,80 @@ func (u *Uploader) wakeQueuesLocked() {
 	for _, q := range u.queues {
 		await.Signal(q.wake)
 	}
+}
+
+// enter makes Close cancel and await an operator's request. The caller must call leave.
+func (u *Uploader) enter(ctx context.Context) (_ context.Context, leave func(), err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.ctx.Err() != nil {
+		return nil, nil, spool.ErrClosed
+	}
+	u.wg.Add(1)
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(u.ctx, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+		u.wg.Done()
+	}, nil
+}
+
+func (u *Uploader) allQueues() []*queue {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return slices.Collect(maps.Values(u.queues))
+}
+
+// NamedClusters returns the clusters that the current rules name, or nil if they are not known in advance.
+func (u *Uploader) NamedClusters() []fsm.ClusterName { return u.routes().Rules.Named() }
+
+// environment is what all queues and requests of one uploader share. Each field is constant or safe for
+// concurrent use, so no caller needs Uploader.mu.
+type environment struct {
+	cfg     Config
+	outbox  *outbox.Outbox
+	reader  *reader
+	patcher *patcher
+	events  *recorder
+	uploads uploads
+
+	ctx       context.Context // canceled by Close
+	wg        sync.WaitGroup
+	closing   atomic.Bool                // no new work starts
+	requests  atomic.Int64               // in flight
+	followers atomic.Int64               // open values of type Follower
+	period    atomic.Pointer[sendPeriod] // the state of the send window; never nil
+}
+
+// spawn runs f in a goroutine for which Close waits.
+func (e *environment) spawn(f func()) { e.wg.Go(f) }
+
+// acceptsWork reports whether Close has not been called.
+func (e *environment) acceptsWork() bool { return e.ctx.Err() == nil && !e.closing.Load() }
+
+// stopped reports whether err only means that the uploader has stopped.
+func (e *environment) stopped(err error) bool {
+	return e.ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, spool.ErrClosed))
+}
+
+// nodeName returns the name of a node of the table, or "".
+func (e *environment) nodeName(node string) string {
+	if e.cfg.NodeName != nil && node != "" {
+		return e.cfg.NodeName(node)
+	}
+	return ""
+}
+
+// unusedID returns an id of the outbox that no file has.
+func (e *environment) unusedID() spool.ID {
+	return spool.ID{Spool: e.outbox.SpoolID(), Epoch: 1, Seq: 1}
+}
+
+// withoutFull returns the collectors of a cluster that would not reject a file because of their limit.
+func (u *Uploader) withoutFull(cluster fsm.ClusterName, ids []fsm.CollectorID, now time.Time) []fsm.CollectorID {
+	return slices.DeleteFunc(ids, func(id fsm.CollectorID) bool {
+		v := u.queueOf(cluster, id).worker.view(now)
+		return v.isRejecting || (v.IsLimited() && v.isCurrent && v.Room() == 0)
+	})
 }

@@ -75,21 +75,6 @@ type workerFacts struct {
 	failoverAfter time.Duration // see patience
 }
 
-func (q *queue) workerFacts() workerFacts {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	c := &q.collector
-	return workerFacts{
-		link:          c.link,
-		isNear:        c.link != nil && c.link.Path().Near,
-		isPaused:      !q.pause.OK(),
-		isDraining:    c.draining,
-		isHealthy:     q.stateLocked() == StateOK,
-		unsent:        q.depthLocked(),
-		failoverAfter: patience(c.failoverAfter),
-	}
-}
-
 // patience returns failover_after as a duration that never passes if the setting is "never".
 func patience(failoverAfter time.Duration) time.Duration {
 	if failoverAfter == fsm.FailoverNever {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -136,25 +135,6 @@ func (w *worker) hurryQueries() {
 	}
 }
 
-// queryBy makes the next query to a holder due at a time, but not within minOutcomePause of the last.
-func (q *queue) queryBy(to *queue, at time.Time) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, h := range q.retention.holders {
-		if h.to != to || len(h.files) == 0 {
-			continue
-		}
-		if at.IsZero() {
-			h.backoff.Reset()
-			h.isHurried = h.query != nil
-		}
-		if at := later(at, h.askedAt.Add(minOutcomePause)); at.Before(h.queryAt) {
-			h.queryAt = at
-			await.Signal(q.wake)
-		}
-	}
-}
-
 // isFull reports whether the worker's limit keeps new files away.
 func (v workerView) isFull() bool {
 	return v.isRejecting || (v.IsLimited() && (v.wasFull || v.Room() == 0))
@@ -175,12 +155,4 @@ func withRoom(queues []*queue, views []workerView) (candidates []*queue, workers
 		}
 	}
 	return candidates, workers
-}
-
-// withoutFull returns the collectors of a cluster that would not reject a file because of their limit.
-func (u *Uploader) withoutFull(cluster fsm.ClusterName, ids []fsm.CollectorID, now time.Time) []fsm.CollectorID {
-	return slices.DeleteFunc(ids, func(id fsm.CollectorID) bool {
-		v := u.queueOf(cluster, id).worker.view(now)
-		return v.isRejecting || (v.IsLimited() && v.isCurrent && v.Room() == 0)
-	})
 }

@@ -18,7 +18,7 @@
 //
 // The parts of a Schedule are:
 //
-//   - Two lanes (lane.go) for each of two priorities (class.go). Small files travel in batches, and
+//   - Two lanes for each of two priorities (lane.go). Small files travel in batches, and
 //     each large file has its own request.
 //   - The budget (budget.go), which limits the bytes in flight to about two seconds of the link.
 //   - The dispatch rules (dispatch.go), which choose the lane and the size of the next request.
