@@ -2,11 +2,13 @@ package sending
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -202,4 +204,172 @@ func (s *speedometer) measure(bytes int64, isBusy bool) int64 {
 	}
 	first := s.samples[0]
 	return max(0, int64(float64(bytes-first.bytes)/now.Sub(first.at).Seconds()))
+}
+
+// paceSamples is how many changes the rate of jobs covers, if they span more than speedTime. Long jobs then have a rate too.
+const paceSamples = 20
+
+// jobsOf returns the outcomes of an account's files, or zero if no inbox is known to report outcomes. confirmed is the
+// number of delivered files that the outbox retains.
+func jobsOf(a httpapi.Account, confirmed int, retained Retained, queues []delivery.QueueStatus) httpapi.Jobs {
+	var processed, discarded int
+	for _, q := range queues {
+		processed += int(q.Retained.Processed)
+		discarded += int(q.Retained.Discarded)
+	}
+	if retained.Files+processed+discarded == 0 {
+		return httpapi.Jobs{}
+	}
+	failed := min(retained.Failed, confirmed+a.ToGo)
+	return httpapi.Jobs{
+		Done:   max(0, a.Delivered-confirmed-discarded),
+		ToGo:   a.ToGo + confirmed - failed,
+		Failed: a.Failed + failed,
+	}
+}
+
+// jobPace derives the rate of jobs from the calls that the node's status makes anyway. It is safe for concurrent use.
+type jobPace struct {
+	mu      sync.Mutex
+	samples []paceSample // oldest first, at least a second apart
+	failed  int          // at the last call
+}
+
+type paceSample struct {
+	at    time.Time
+	ended int
+}
+
+// measure returns the jobs with their rate and their remaining time, if those are known. The measurement begins again after
+// idle time, and after an operator has retried or removed failed jobs. The earlier pace was that of the failures.
+func (p *jobPace) measure(jobs httpapi.Jobs, isIdle, isCounting bool) httpapi.Jobs {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if isIdle || jobs.Failed < p.failed {
+		p.samples = nil
+	}
+	p.failed = jobs.Failed
+	if isIdle {
+		return jobs
+	}
+	now := paceSample{at: time.Now(), ended: jobs.Done + jobs.Failed}
+	p.add(now)
+	first := p.samples[0]
+	if len(p.samples) == 1 || now.ended <= first.ended {
+		return jobs
+	}
+	perS := float64(now.ended-first.ended) / now.at.Sub(first.at).Seconds()
+	jobs.PerS = math.Round(perS*1e6) / 1e6
+	if !isCounting {
+		jobs.LeftS = math.Ceil(float64(jobs.ToGo) / perS)
+	}
+	return jobs
+}
+
+func (p *jobPace) add(now paceSample) {
+	if len(p.samples) == 0 || now.ended < p.samples[0].ended { // finished files are to go again
+		p.samples = []paceSample{now}
+		return
+	}
+	if last := p.samples[len(p.samples)-1]; now.ended != last.ended && now.at.Sub(last.at) >= time.Second {
+		p.samples = append(p.samples, now)
+	}
+	for len(p.samples) > paceSamples && now.at.Sub(p.samples[1].at) >= speedTime {
+		p.samples = p.samples[1:]
+	}
+}
+
+// stageCount counts the files in the queues of one cluster.
+type stageCount struct {
+	unfinished, failed int
+	behind             int // finished files that an ordered queue still retains
+
+	unsent, held int // the files that no inbox has, and those of them whose queue is paused or outside its send window
+}
+
+// stagesOf returns the jobs of an open outbox by cluster, sorted by name. named has the clusters of its rules, or nil if
+// they may select any. Each of those clusters has an entry, even without files or inboxes: a sender cannot know whether
+// the inboxes to come will be workers.
+func stagesOf(s Status, named []fsm.ClusterName, table fsm.Table) []httpapi.Stage {
+	counts := countQueues(s.Queues, table)
+	selectable := named
+	if len(named) == 0 {
+		selectable = slices.Collect(maps.Keys(table.Clusters))
+	}
+	for _, cluster := range selectable {
+		if _, hasFiles := counts[cluster]; !hasFiles {
+			counts[cluster] = stageCount{}
+		}
+	}
+	unrouted := s.Stats.Unclaimed
+	for why, files := range s.Stats.Waiting {
+		unrouted -= files.N
+		if why.Cluster != "" && why.Outcome() == intake.ToGo {
+			c := counts[fsm.ClusterName(why.Cluster)]
+			c.unfinished += files.N
+			counts[fsm.ClusterName(why.Cluster)] = c
+		}
+	}
+
+	// The account also has the files that are not routed yet, but it does not know their clusters.
+	hasOneCluster := len(selectable) == 1 && len(counts) == 1
+	var stages []httpapi.Stage
+	for _, cluster := range slices.Sorted(maps.Keys(counts)) {
+		c := counts[cluster]
+		stage := httpapi.Stage{Cluster: string(cluster), Unfinished: c.unfinished, Failed: c.failed, AtLeast: s.Account.Counting}
+		if hasOneCluster {
+			stage.Unfinished = max(c.unfinished, s.Account.unfinished()-c.behind)
+		} else if unrouted > 0 {
+			stage.AtLeast = true
+		}
+		stage.Held = min(c.held, stage.Unfinished)
+		if c.held > 0 && c.held == c.unsent { // the files that are in no queue yet will wait too
+			stage.Held = min(c.held+stage.Unfinished-c.unfinished, stage.Unfinished)
+		}
+		stages = append(stages, stage)
+	}
+	return stages
+}
+
+// countQueues has an entry for each cluster with files. The queues of a cluster in mode all share their files, so the
+// largest stands for the cluster.
+func countQueues(queues []delivery.QueueStatus, table fsm.Table) map[fsm.ClusterName]stageCount {
+	counts := map[fsm.ClusterName]stageCount{}
+	for _, q := range queues {
+		files := q.Depth.Files + q.Retained.Files
+		if files == 0 {
+			continue
+		}
+		unfinished := files - q.Retained.Failed - q.Retained.Behind
+		if q.BlockedBy != "" {
+			unfinished = max(0, unfinished-1) // the account counts that file as failed
+		}
+		held := 0
+		if q.IsHeld {
+			held = q.Depth.Files
+		}
+		c := counts[q.Cluster]
+		if table.Clusters[q.Cluster].Mode == fsm.ModeAll {
+			c.unsent = max(c.unsent, q.Depth.Files)
+			c.held = max(c.held, held)
+			c.unfinished = max(c.unfinished, unfinished)
+			c.failed = max(c.failed, q.Retained.Failed)
+		} else {
+			c.unsent += q.Depth.Files
+			c.held += held
+			c.unfinished += unfinished
+			c.failed += q.Retained.Failed
+		}
+		c.behind += q.Retained.Behind
+		counts[q.Cluster] = c
+	}
+	return counts
+}
+
+// unfinished returns the jobs to go, or the files to go while no inbox is known to report outcomes.
+func (a *Account) unfinished() int {
+	if a.Jobs == (httpapi.Jobs{}) {
+		return a.ToGo
+	}
+	return a.Jobs.ToGo
 }

@@ -193,3 +193,16 @@ func copyCondition(cfg config.Uploader, err error) spool.Condition {
 }
 
 func readAccessRemedy() message.Text { return config.ReadAccessRemedy(userdb.OwnName()) }
+
+// acceptRemedy names the command that makes the first of the targets accept a tree.
+func acceptRemedy(targets []string) message.Text {
+	if len(targets) == 0 {
+		return nil
+	}
+	cluster, id, _ := outbox.CutQueueName(targets[0])
+	add := message.AddAtCollector(id, cluster+",tree")
+	if id == "" || len(targets) > 1 {
+		return message.Format("for the whole tree, run %s on the node of each inbox that lacks the option; that needs version 0.8.0 or later", add.Mention())
+	}
+	return message.Format("for the whole tree, run %s; that needs version 0.8.0 or later", add)
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -343,4 +344,104 @@ func (r *role) dropResults(ctx context.Context, results []outbox.Result) error {
 	}
 	_, err := r.outbox.DeadLetters().Remove(ctx, selects, func(outbox.Dead) bool { return true })
 	return err
+}
+
+// resultGate decides whether the results of a job may be sent now. Safe for concurrent use.
+type resultGate struct {
+	life      context.Context // ends the waits
+	jobs      Jobs
+	awaitSend func(context.Context, spool.TrackingID) error // see Config.AwaitSend
+	waits     sync.WaitGroup
+
+	mu       sync.Mutex
+	isAsking map[spool.TrackingID]bool // guarded by mu: the jobs with a wait
+}
+
+// allows implements delivery.Config.MaySendResult.
+func (g *resultGate) allows(job spool.TrackingID) bool {
+	if isAwaited, _ := g.jobs.AwaitsResults(job); !isAwaited { // Results.Loop drops the result, or reports the error
+		return false
+	}
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	if g.awaitSend(ended, job) == nil {
+		return true
+	}
+	g.ask(job)
+	return false
+}
+
+// ask waits for the job's sender in the background. Only a wait makes the worker ask, and counts the sender's silence.
+func (g *resultGate) ask(job spool.TrackingID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.isAsking[job] || g.life.Err() != nil {
+		return
+	}
+	g.isAsking[job] = true
+	g.waits.Go(func() {
+		_ = g.awaitSend(g.life, job) // the next call of allows gets the verdict
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.isAsking, job)
+	})
+}
+
+const (
+	// rejectedPause is the interval at which the number of dead letters is checked.
+	rejectedPause = 5 * time.Second
+	// rejectedRescan is the interval at which the dead letters are read although their number is the same.
+	rejectedRescan = 10 * time.Minute
+)
+
+// LastingJobs is the inboxes with the option worker on any other node than that of the command work.
+type LastingJobs interface {
+	Jobs
+	// HasWorker reports whether the node has such an inbox now.
+	HasWorker() bool
+}
+
+// FailRejectedLoop fails the jobs whose runs an inbox has rejected, until ctx ends.
+//
+// A lasting worker keeps a rejected result as a dead letter, which its operator can retry. An inbox with the option
+// results rejects a whole run instead, so that job fails at its sender, like a job of the command work.
+func (o *Outboxes) FailRejectedLoop(ctx context.Context, jobs LastingJobs) {
+	rs := &Results{outboxes: o, jobs: jobs, log: o.node.Logger.With("component", "uploader"), kept: map[spool.TrackingID]bool{}}
+	checked := map[*role]int{} // the number of dead letters at the last check
+	rescan := time.Now().Add(rejectedRescan)
+	for await.Sleep(ctx, max(rejectedPause, rs.pause)) {
+		if time.Now().After(rescan) {
+			clear(checked)
+			rescan = time.Now().Add(rejectedRescan)
+		}
+		if !jobs.HasWorker() {
+			continue
+		}
+		began := time.Now()
+		for _, r := range o.dirs.roles() {
+			dead := r.outbox.Stats().Dead
+			if dead == checked[r] {
+				continue
+			}
+			checked[r] = dead
+			if err := rs.failRejected(ctx, r); err != nil && ctx.Err() == nil {
+				rs.log.Warn("cannot fail the jobs of rejected results, so the results stay dead letters", "outbox", r.name, "err", err)
+			}
+		}
+		rs.pause = resultsPauseFactor * time.Since(began)
+	}
+}
+
+// failRejected fails the jobs of an outbox's rejected runs, and drops their results. It drops nothing of a job that no
+// inbox of this node awaits, because no sender may have that job.
+func (rs *Results) failRejected(ctx context.Context, r *role) error {
+	all, err := r.scanResults(ctx, false)
+	if err != nil {
+		return err
+	}
+	rejected := slices.DeleteFunc(all, func(res outbox.Result) bool {
+		return res.Dead == nil || (res.Dead.Code != link.CodeResultNameTaken && res.Dead.Code != link.CodeRunLost)
+	})
+	failed, failErr := rs.fail(rs.failuresOf(rejected))
+	return errors.Join(failErr, rs.dropNeedless(ctx, r, failed))
 }

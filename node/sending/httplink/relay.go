@@ -225,3 +225,51 @@ func sendEach(ctx context.Context, offers []link.Offer, send func(context.Contex
 	}
 	return results
 }
+
+// sendInOrder is Send for offers with InOrder set. They share a request only if the collector has
+// confirmed that it ends a batch at the first failure. An older collector would publish the files
+// after a failed one, so it gets one file at a time.
+func (l *relayLink) sendInOrder(ctx context.Context, offers []link.Offer) []spool.Result {
+	defer l.learnOrderSupport()
+	caps := l.Capabilities()
+	unsupported := func(o link.Offer) bool { return checkName(caps, o) != nil }
+	if len(offers) > 1 && caps.Batches && l.client.KeepsOrder(l.to) && !slices.ContainsFunc(offers, unsupported) {
+		return l.putBatch(ctx, offers)
+	}
+	return sendEach(ctx, offers, l.sendOne)
+}
+
+// learnOrderSupport withdraws Capabilities.Batches unless the collector keeps the order of a batch.
+func (l *relayLink) learnOrderSupport() {
+	keepsOrder := l.client.KeepsOrder(l.to)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.caps.Batches = l.caps.Batches && keepsOrder
+}
+
+// Send implements link.Link. After the collector has rejected this node's token or reported a pause, Send asks
+// with a probe first. A small file travels with its request, so every retry would otherwise cost up to 64 KiB for as
+// long as the rejection lasts.
+func (l *relayLink) Send(ctx context.Context, offers []link.Offer) []spool.Result {
+	if l.probeFirst.Load() {
+		if err := l.Probe(ctx); rejectsProbes(err) {
+			refused := *link.ErrorOf(err)
+			refused.Outcome = link.Refused
+			return slices.Repeat([]spool.Result{{Err: &refused}}, len(offers))
+		}
+	}
+	results := l.send(ctx, offers)
+	l.reviseNodeRejection(results)
+	l.probeFirst.Store(len(results) > 0 && rejectsProbes(results[0].Err))
+	return results
+}
+
+// rejectsProbes reports whether a probe gets the same error as a file: the token is invalid or lacks the scope, or the
+// inbox is paused.
+func rejectsProbes(err error) bool {
+	if err == nil {
+		return false
+	}
+	code := link.ErrorOf(err).Code
+	return code == link.CodeNoToken || code == link.CodeForbidden || code == link.CodePaused
+}
