@@ -57,12 +57,12 @@ func (u *Uploader) admit(f intake.File) intake.File {
 	return u.router.admit(f)
 }
 
-// endClaim must follow every outbox call that uses admit. It clears the promised files, and attaches
+// endClaim must follow every outbox call that uses admit. It clears the pending claims, and attaches
 // the queues that have received their first files.
 func (u *Uploader) endClaim() {
 	u.mu.Lock()
 	for _, q := range u.queues {
-		q.clearPromises()
+		q.clearPendingClaims()
 	}
 	u.mu.Unlock()
 	u.attachAll()
@@ -93,7 +93,7 @@ func (u *Uploader) attach(files *outbox.Queue) {
 	case collector != "":
 		q := u.queueLocked(cluster, fsm.CollectorID(collector))
 		if !q.attached() && u.router.Table.InvitesWorkers(cluster) {
-			u.recallWorkerLocked(q, "")
+			u.assumeDepartedLocked(q, "")
 		}
 		q.attach(files)
 	case u.router.unassigned[cluster] == nil && u.ctx.Err() == nil:

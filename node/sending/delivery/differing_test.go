@@ -178,12 +178,12 @@ func TestLargeDifferingCopyIsNotRefilled(t *testing.T) {
 	})
 }
 
-// A recall sends no content, so it must not confirm a copy that it cannot compare with a stored receipt.
-func TestRecallConfirmsOnlyIntactCopies(t *testing.T) {
+// A lookup sends no content, so it must not confirm a copy that it cannot compare with a stored receipt.
+func TestLookupConfirmsOnlyIntactCopies(t *testing.T) {
 	for _, stored := range []bool{true, false} {
 		inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 			names := numbered("f", 300)
-			b.cfg.MaxConn = 1 // the first repeated receipt starts the recall
+			b.cfg.MaxConn = 1 // the first repeated receipt starts the lookup
 			b.start()
 			b.drop(names...)
 			b.advance(time.Minute)

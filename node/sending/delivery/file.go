@@ -38,7 +38,7 @@ type file struct {
 	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
 	hasReceipt bool      // the outbox had a stored receipt when the file was last opened
 	wasUnread  bool      // the worker that issued the stored receipt has given the file back unread
-	recalled   bool      // a recall has asked for the file
+	lookedUp   bool      // a lookup has asked for the file
 	standIn    standInState
 	patch      patchState
 

@@ -54,7 +54,7 @@ type holding struct {
 	rechecks    rechecks
 
 	query    *query          // the query whose response is awaited, or nil
-	leads    []*retainedFile // the files whose state the last query has changed, oldest first
+	changed  []*retainedFile // the files whose state the last query has changed, oldest first
 	distrust string          // why the loop must forget the receipts, or ""
 
 	failure      *link.Error // of the last query; nil if it succeeded
@@ -278,7 +278,7 @@ func (h *holder) takeFinished() (finished []*retainedFile) {
 	if len(h.files) == 0 {
 		// releases the backing array and ends the round
 		h.files = nil
-		h.leads = nil
+		h.changed = nil
 	}
 	return finished
 }

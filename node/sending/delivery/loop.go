@@ -52,7 +52,7 @@ func (q *queue) work() time.Duration {
 		q.expire()
 		q.load()
 		q.takeBack()
-		q.recalls.start()
+		q.lookups.start()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
 		q.reassignAll()
@@ -226,7 +226,7 @@ func (q *queue) startRequests() {
 	}
 	period := q.env.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
-	q.schedule.SetUrgentOnly(period.closed || q.recalls.isActiveLocked())
+	q.schedule.SetUrgentOnly(period.closed || q.lookups.isActiveLocked())
 	q.schedule.SetOutboxRequests(int(q.env.requests.Load()))
 	for {
 		scheduled, ok := q.env.cfg.OpenFiles.reserve(func(free int) (schedule.Request[*file], bool) { return q.schedule.Next(now, free) })

@@ -53,7 +53,7 @@ func (r *router) hasPassed(q *queue, key string) bool {
 func (q *queue) keepsKeys() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	filesInTransit := q.promised > 0 || q.order.changing
+	filesInTransit := q.pendingClaims > 0 || q.order.changing
 	return filesInTransit || (q.dir != nil && !q.dir.files.Empty())
 }
 

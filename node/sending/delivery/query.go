@@ -22,8 +22,8 @@ const (
 	nearSample          = link.MaxAsk - 68
 	distantSample       = 64
 	distantFailedSample = 256
-	// followersPerLead is how many later files a query asks for, per file whose state has changed.
-	followersPerLead = 4
+	// neighborsPerChange is how many later files a query asks for, per file whose state has changed.
+	neighborsPerChange = 4
 	// retriesAfterReturn covers about 20 s, in which a collector that the table lists may not be listening yet.
 	retriesAfterReturn = 8
 	// workerQueryFactor is how much more often a near worker is asked. If it is lost, the files that it has finished
@@ -128,11 +128,11 @@ func (h *holder) beginQuery(now time.Time) *query {
 		return nil
 	}
 	var files []*retainedFile
-	if len(h.leads) == 0 {
+	if len(h.changed) == 0 {
 		files = h.sample()
 	} else {
 		files = h.neighbors()
-		h.leads = nil
+		h.changed = nil
 		if len(files) == 0 {
 			h.queryAt = now.Add(h.nextPause())
 			return nil
@@ -219,9 +219,9 @@ func (s *sampler) next(round uint32) bool {
 
 func isPowerOfTwo(n int) bool { return bits.OnesCount(uint(n)) == 1 }
 
-// neighbors returns the files of a round's next query: some before the first lead, and some after each lead. It
-// skips the files that the round has asked for. Files that were retained during the round wait for the next, so
-// that a steady flow of files does not cause a steady flow of queries.
+// neighbors returns the files of a round's next query: some before the first file whose state has changed, and some
+// after each such file. It skips the files that the round has asked for. Files that were retained during the round
+// wait for the next, so that a steady flow of files does not cause a steady flow of queries.
 func (h *holder) neighbors() (files []*retainedFile) {
 	add := func(f *retainedFile) {
 		if f.round != h.round && !f.state().State.Final() && !f.job().IsSettled {
@@ -229,14 +229,14 @@ func (h *holder) neighbors() (files []*retainedFile) {
 			f.round = h.round
 		}
 	}
-	next, _ := h.search(h.idOf(h.leads[0]))
-	for i := next - 1; i >= 0 && len(files) < min(2*len(h.leads), link.MaxAsk/4); i-- {
+	next, _ := h.search(h.idOf(h.changed[0]))
+	for i := next - 1; i >= 0 && len(files) < min(2*len(h.changed), link.MaxAsk/4); i-- {
 		add(h.files[i])
 	}
 	slices.Reverse(files)
-	for _, lead := range h.leads {
-		at, _ := h.search(h.idOf(lead))
-		wanted := min(len(files)+followersPerLead, link.MaxAsk)
+	for _, f := range h.changed {
+		at, _ := h.search(h.idOf(f))
+		wanted := min(len(files)+neighborsPerChange, link.MaxAsk)
 		for next = max(next, at); next < len(h.files) && len(files) < wanted; next++ {
 			add(h.files[next])
 		}
@@ -311,7 +311,7 @@ func (h *holder) recordStates(qu *query, states []spool.Processing) (changes []s
 			continue
 		}
 		changes = append(changes, stateChange{f, is})
-		h.leads = append(h.leads, f)
+		h.changed = append(h.changed, f)
 	}
 	if h.distrust == "" {
 		h.recoveries = 0

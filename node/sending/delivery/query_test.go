@@ -44,8 +44,8 @@ func newLargeHolder(b *retainFixture, n int) (*holder, func(isDone func(i int) b
 			}
 			h.query = &query{holder: h, target: h.target, files: files}
 			h.applyResponse(h.query, states, nil, time.Now())
-			if asked, files = asked+len(files), nil; len(h.leads) > 0 {
-				files, h.leads = h.neighbors(), nil
+			if asked, files = asked+len(files), nil; len(h.changed) > 0 {
+				files, h.changed = h.neighbors(), nil
 			}
 		}
 		return asked

@@ -40,23 +40,23 @@ type queue struct {
 	failover *failover
 	standIns *standIns
 	searches *searches
-	recalls  *recalls
+	lookups  *lookups
 
 	workMu longlock.Mutex // held by the loop while it works; other holders must wake the loop afterwards
 	loadAt time.Time      // guarded by workMu: earliest time of the next load after a disk error
 
-	mu        sync.Mutex // guards the fields below; never held across I/O
-	dir       *queueDir  // nil before the first file; set once, so it is read without mu afterwards
-	running   bool       // the loop has been started
-	pause     spool.Condition
-	resumedAt time.Time // when the last pause ended
-	loaded    int       // files in memory: in the schedule, in flight, or being moved or removed
-	promised  int       // files that the running claim may add
-	schedule  *schedule.Schedule[*file]
-	collector collector
-	retention retention
-	order     queueOrder
-	totals    Totals
+	mu            sync.Mutex // guards the fields below; never held across I/O
+	dir           *queueDir  // nil before the first file; set once, so it is read without mu afterwards
+	running       bool       // the loop has been started
+	pause         spool.Condition
+	resumedAt     time.Time // when the last pause ended
+	loaded        int       // files in memory: in the schedule, in flight, or being moved or removed
+	pendingClaims int       // files that the running claim may add
+	schedule      *schedule.Schedule[*file]
+	collector     collector
+	retention     retention
+	order         queueOrder
+	totals        Totals
 }
 
 func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.CollectorID, pause spool.Condition) *queue {
@@ -85,7 +85,7 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 	q.failover = newFailover(q)
 	q.standIns = newStandIns(q)
 	q.retention.mu = &q.mu
-	q.recalls = newRecalls(q)
+	q.lookups = newLookups(q)
 	q.searches = &searches{queue: q}
 	return q
 }
@@ -141,17 +141,17 @@ func (q *queue) configure(clusterSize, maxLoaded int, p spool.Condition) {
 	await.Signal(q.wake)
 }
 
-// promise counts a file that the running claim may add to this queue.
-func (q *queue) promise() {
+// addPendingClaim counts a file that the running claim may add to this queue.
+func (q *queue) addPendingClaim() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.promised++
+	q.pendingClaims++
 }
 
-func (q *queue) clearPromises() {
+func (q *queue) clearPendingClaims() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.promised = 0
+	q.pendingClaims = 0
 }
 
 // available reports whether the collector may be chosen for a file that others could also take.
@@ -227,7 +227,7 @@ func (q *queue) availableLocked(now time.Time, alone bool) bool {
 	return state == StateOK
 }
 
-// mayAskLocked reports whether the queue may ask collectors for the states of files, in a query or a recall.
+// mayAskLocked reports whether the queue may ask collectors for the states of files, in a query or a lookup.
 func (q *queue) mayAskLocked(period *sendPeriod) bool {
 	return q.pause.OK() && !period.closed && !q.env.closing.Load()
 }
@@ -240,12 +240,12 @@ func (q *queue) diskFaultLocked() error {
 	return q.dir.fault()
 }
 
-// depthLocked returns the number of files queued for or promised to the collector, without retained files.
+// depthLocked returns the number of files that are queued or being claimed for the collector, without retained files.
 func (q *queue) depthLocked() int {
 	if q.dir == nil {
-		return q.promised
+		return q.pendingClaims
 	}
-	return q.promised + q.dir.files.Len()
+	return q.pendingClaims + q.dir.files.Len()
 }
 
 // capacityLocked returns how many more files the collector may be given.

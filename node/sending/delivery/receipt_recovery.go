@@ -15,39 +15,41 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
+// This file recovers forgotten receipts. A lookup asks the queue's own collector, and a search asks all workers.
+//
 // A restart forgets all receipts. Sending up to MaxRetained small files again would cost their bytes, and new
-// files would wait behind them. The queue therefore recalls its receipts: when the collector has repeated one, the
-// queue asks for the next files instead of sending them. Large files need no recall, because their uploads resume.
+// files would wait behind them. The queue therefore looks up its receipts: when the collector has repeated one, the
+// queue asks for the next files instead of sending them. Large files need no lookup, because their uploads resume.
 
-// recallState says whether a queue recalls receipts. Only urgent files are sent meanwhile.
-type recallState uint8
+// lookupState says whether a queue looks up receipts. Only urgent files are sent meanwhile.
+type lookupState uint8
 
 const (
-	recallOff recallState = iota
-	recallDue
-	recallInFlight
+	lookupOff lookupState = iota
+	lookupDue
+	lookupInFlight
 )
 
 // mayHaveReceipt reports whether the file may have had a receipt that the queue has forgotten.
 func (f *file) mayHaveReceipt() bool { return f.item.FromEarlierRun || f.item.Released }
 
-// recallable reports whether a query may replace the upload of the file.
-func (f *file) recallable() bool {
-	return f.mayHaveReceipt() && !f.recalled && !schedule.IsLarge(f.item.Size)
+// mayLookUp reports whether a query may replace the upload of the file.
+func (f *file) mayLookUp() bool {
+	return f.mayHaveReceipt() && !f.lookedUp && !schedule.IsLarge(f.item.Size)
 }
 
-// recalls recovers the forgotten receipts of one queue.
-type recalls struct {
+// lookups recovers the forgotten receipts of one queue.
+type lookups struct {
 	env   *environment
 	queue *queue // has the files
 
 	mu       *sync.Mutex // the queue's mutex; guards the fields below
 	schedule *schedule.Schedule[*file]
-	state    recallState
+	state    lookupState
 }
 
-func newRecalls(q *queue) *recalls {
-	return &recalls{
+func newLookups(q *queue) *lookups {
+	return &lookups{
 		env:      q.env,
 		queue:    q,
 		mu:       &q.mu,
@@ -55,34 +57,34 @@ func newRecalls(q *queue) *recalls {
 	}
 }
 
-// beginLocked makes a recall due, because the collector has repeated a forgotten receipt.
-func (rc *recalls) beginLocked() {
-	if rc.state == recallOff {
-		rc.state = recallDue
+// beginLocked makes a lookup due, because the collector has repeated a forgotten receipt.
+func (ls *lookups) beginLocked() {
+	if ls.state == lookupOff {
+		ls.state = lookupDue
 	}
 }
 
-// isActiveLocked reports whether a recall is due or in flight.
-func (rc *recalls) isActiveLocked() bool { return rc.state != recallOff }
+// isActiveLocked reports whether a lookup is due or in flight.
+func (ls *lookups) isActiveLocked() bool { return ls.state != lookupOff }
 
-// start starts a recall if one is due. It ends the recalls when no waiting file needs one.
-func (rc *recalls) start() {
-	q := rc.queue
-	rc.mu.Lock()
-	defer rc.mu.Unlock()
-	period := rc.env.period.Load()
-	if rc.state != recallDue || q.order.sending != nil || !q.mayAskLocked(period) {
+// start starts a lookup if one is due. It ends the lookups when no waiting file needs one.
+func (ls *lookups) start() {
+	q := ls.queue
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	period := ls.env.period.Load()
+	if ls.state != lookupDue || q.order.sending != nil || !q.mayAskLocked(period) {
 		return
 	}
-	rc.state = recallOff
-	ordered := rc.env.outbox.Ordered()
-	waitsForDelayedFile := ordered && rc.schedule.NumDelayed() > 0
+	ls.state = lookupOff
+	ordered := ls.env.outbox.Ordered()
+	waitsForDelayedFile := ordered && ls.schedule.NumDelayed() > 0
 	if !q.collector.healthy() || q.retention.holdsOrderLocked() || waitsForDelayedFile {
 		return
 	}
 	room := link.MaxAsk
-	files := rc.schedule.Remove(func(f *file, isDelayed bool) bool {
-		if room > 0 && !isDelayed && f.recallable() {
+	files := ls.schedule.Remove(func(f *file, isDelayed bool) bool {
+		if room > 0 && !isDelayed && f.mayLookUp() {
 			room--
 			return true
 		}
@@ -94,42 +96,42 @@ func (rc *recalls) start() {
 	if len(files) == 0 {
 		return
 	}
-	rc.state = recallInFlight
+	ls.state = lookupInFlight
 	if ordered {
 		q.order.sending = new(*files[0])
 	}
 	r := q.newRequestLocked(schedule.Request[*file]{Files: files, InOrder: ordered}, q.dir, period)
-	rc.env.spawn(func() { rc.run(r) })
+	ls.env.spawn(func() { ls.run(r) })
 }
 
 // run retains those files of the request that the collector knows. The others return to the schedule.
-func (rc *recalls) run(r *request) {
-	q := rc.queue
-	r.results = r.recallReceipts()
+func (ls *lookups) run(r *request) {
+	q := ls.queue
+	r.results = r.lookUpReceipts()
 	r.storeReceipts()
 	t := &triage{now: time.Now()}
-	rc.mu.Lock()
+	ls.mu.Lock()
 	var unknown []*file
 	for i, f := range r.Files {
-		f.recalled = true
+		f.lookedUp = true
 		if r.results[i].Err != nil {
 			unknown = append(unknown, f)
 		}
 	}
 	q.retainLocked(r, t)
-	rc.schedule.Requeue(unknown)
+	ls.schedule.Requeue(unknown)
 	q.order.sending = nil
-	rc.state = recallOff
+	ls.state = lookupOff
 	if len(unknown) < len(r.Files) {
-		rc.state = recallDue
+		ls.state = lookupDue
 	}
 	await.Signal(q.wake)
-	rc.mu.Unlock()
-	rc.env.events.delivered(r, t.now)
+	ls.mu.Unlock()
+	ls.env.events.delivered(r, t.now)
 }
 
-// recallReceipts returns a repeated receipt for each file that the collector knows, and an error for the others.
-func (r *request) recallReceipts() []spool.Result {
+// lookUpReceipts returns a repeated receipt for each file that the collector knows, and an error for the others.
+func (r *request) lookUpReceipts() []spool.Result {
 	results := slices.Repeat([]spool.Result{{Err: link.ErrBehind}}, len(r.Files))
 	keys := make([]string, len(r.Files))
 	for i, f := range r.Files {

@@ -47,7 +47,7 @@ func (q *queue) retainLocked(r *request, t *triage) {
 		if r.retains(i) {
 			retained = append(retained, f)
 			if r.repeatsOwnReceipt(i) && f.mayHaveReceipt() {
-				q.recalls.beginLocked()
+				q.lookups.beginLocked()
 			}
 		}
 	}

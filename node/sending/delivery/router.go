@@ -99,7 +99,7 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 		return to, intake.Reason{}
 	}
 	if q := r.choose(cl, queues, name, old); q != nil {
-		q.promise()
+		q.addPendingClaim()
 		return []intake.Recipient{{Queue: q.name}}, intake.Reason{}
 	}
 	return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, intake.Reason{}

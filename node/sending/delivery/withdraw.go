@@ -323,7 +323,7 @@ func (w *withdrawer) dropUnsent(ctx context.Context, h handle, asked map[*queue]
 }
 
 // discardInDoubt has files without a receipt deleted wherever they may be, and counts those in progress. It returns their
-// number, and which files have failed. After a restart, all files of a queue are such files until their receipts are recalled.
+// number, and which files have failed. After a restart, all files of a queue are such files until their receipts are recovered.
 // q is nil for an unassigned queue.
 func (w *withdrawer) discardInDoubt(
 	ctx context.Context, q *queue, items []outbox.Item, asked map[*queue]*jobsAt,

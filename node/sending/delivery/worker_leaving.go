@@ -235,7 +235,7 @@ func (u *Uploader) retireQueues() (detached []*outbox.Queue, needsAnotherRound b
 func (q *queue) retire(r *retirement) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	isBusy := q.loaded+q.promised+q.schedule.FilesInFlight() > 0
+	isBusy := q.loaded+q.pendingClaims+q.schedule.FilesInFlight() > 0
 	if isBusy || time.Since(q.collector.unlistedSince) < retireAfter {
 		return false
 	}
@@ -273,12 +273,12 @@ func (u *Uploader) holderNamed(cluster fsm.ClusterName, r jobRecord) *queue {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	q := u.queueLocked(cluster, r.Holder)
-	u.recallWorkerLocked(q, r.Node)
+	u.assumeDepartedLocked(q, r.Node)
 	return q
 }
 
-// recallWorkerLocked treats a collector that the table lacks as a departed worker. It may have left before this run.
-func (u *Uploader) recallWorkerLocked(q *queue, node string) {
+// assumeDepartedLocked treats a collector that the table lacks as a departed worker. It may have left before this run.
+func (u *Uploader) assumeDepartedLocked(q *queue, node string) {
 	if q.queryTarget().listed {
 		return
 	}
