@@ -1,76 +1,68 @@
 // Package delivery empties an outbox: it chooses the recipients of each file and sends the file.
 //
-// A file passes through these steps:
+// # The steps of a file
 //
 //  1. A producer renames the file into the outbox, and the claim loop finds it (claim.go).
 //  2. The rules select clusters, and each cluster's mode selects collectors (router.go).
-//  3. The file is renamed into the collector's queue, which is a directory. If there are several
-//     recipients, each queue gets a queue link instead.
-//  4. The queue's loop loads the first files of the directory into its schedule, and starts the
-//     requests that the schedule allows (loop.go, package schedule). Urgent files go first.
-//  5. A request reads its files and sends them over the collector's link, with their digests and
-//     the queue's watermarks (request.go, offers.go, reader.go, package link).
-//  6. The result of each file decides what becomes of it (results.go, triage.go).
-//  7. A published file is removed from the queue (queuedir.go). The last queue to release it
-//     deletes the data. Any other file is retried, given to another collector (failover.go),
-//     or made a dead letter.
+//  3. The file is renamed into the collector's queue, which is a directory. If there are several recipients, the file
+//     goes to .relay/shared, and each queue gets a symbolic link to it. If any collector of a cluster may take the
+//     file and none has room, it waits in the cluster's unassigned queue, <cluster>@ (unassigned.go).
+//  4. The queue's loop loads the first files of the directory into its schedule, and starts the requests that the
+//     schedule allows (loop.go, package schedule). Urgent files go first.
+//  5. A request reads its files and sends them over the collector's link, with their digests and the queue's
+//     watermarks (request.go, offers.go, reader.go, package link).
+//  6. The collector publishes the file and responds with a receipt, or the attempt fails. That result decides what
+//     becomes of the file (results.go, triage.go).
+//  7. A published file is removed from the queue (queuedir.go). The last queue to remove it deletes the data. Any
+//     other file is retried, given to another collector (failover.go), or made a dead letter.
 //
-// If the collector acknowledges processed files, the queue retains a published file and asks for its
-// state. Step 7 follows when the file is processed. If the collector loses the file, the queue forgets
-// the receipt and sends the file again (retained.go, query.go). A retained file is synced,
-// and becomes a dead letter if it is no longer the delivered content (differing.go).
+// Neither a collector failure nor a change to the table discards a queued file. A file leaves its queue only through
+// step 7, or when an operator moves or drops it (change.go).
 //
-// In a cluster of workers, new files go to the worker with the fewest unfinished files for each slot (router.go).
-// A balancer follows the workers' loads (balancer.go, worker.go), and moves retained files to a worker that would begin
-// them sooner (move*.go). Package balance makes these decisions, and its design has the protocol. Package job has the
-// states of a retained file. The queue follows them, and stores a failure (job_progress.go).
+// # The steps of a job
 //
-// Neither a collector failure nor a change to the table discards a queued file. A file leaves its
-// queue only through step 7, or when an operator moves or drops it (change.go).
+// A job is a file that its sender keeps until a consumer has processed it, usually in a pool: a cluster of workers.
 //
-// After a broken connection, an upload that makes progress shows that its collector is healthy (request.go).
+//  1. The file takes steps 1 to 6 above. In a pool, it goes to the worker with the fewest unfinished files for each
+//     slot (router.go).
+//  2. The receipt asks the sender to retain the file. The file is synced and stays in its queue, and the receipt is
+//     stored (retained.go). The collector that issued the receipt is the job's holder (holder.go).
+//  3. The queue polls the holder for the job's state (query.go). If the job has failed at a worker, the queue asks for
+//     the details and stores the failure (job_progress.go). Package job has the states.
+//  4. Meanwhile a balancer follows the workers' loads (balancer.go, worker.go), and moves a waiting job to a worker
+//     that would begin it sooner (move.go). Package balance makes these decisions, and its design has the protocol.
+//  5. When the job is processed, its file is removed as in step 7. A failed job stays until an operator retries or
+//     removes it (failed.go, jobs.go).
 //
-// The dead letters for a directory that an inbox cannot write to are retried without a command (unwritable.go).
+// If the holder loses a job, the queue forgets the receipt and sends the file again. After a restart, the queue looks
+// up its receipts with queries, which saves the uploads (receipt_recovery.go). A retained file whose content is no
+// longer the delivered content becomes a dead letter (differing.go). A request to delete or restore the holder's copy
+// is repeated until the holder confirms it (followups.go).
 //
-// An ordered outbox has one request in flight per queue, and its files never fail over (ordered.go).
+// # Types
 //
-// [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one
-// collector in one cluster. An unassigned queue (unassigned.go) holds the unassigned files of a cluster.
-// Both report a [QueueStatus] (status.go), whose reasons and remedies are in condition.go. Queues
-// and requests share one environment (uploader.go), which needs no lock.
+// [Uploader] is the entry point, and its comment has the lock order. A queue (queue.go) serves one collector in one
+// cluster. Queues and unassigned queues report a [QueueStatus] (status.go), whose reasons and remedies are in
+// condition.go. Queues and requests share one environment (uploader.go), which needs no lock.
 //
-// The package knows neither the wire protocol nor where the table comes from. The layout on disk
-// belongs to package outbox.
+// The package knows neither the wire protocol nor where the table comes from. The layout on disk belongs to package
+// outbox.
+//
+// # Special cases
+//
+//   - An ordered outbox has one request in flight per queue, and its files never fail over (ordered.go).
+//   - A failing collector is tested with a probe, which carries no file, or with a trial request, which carries one.
+//     After a broken connection, an upload that makes progress shows that the collector is healthy (request.go).
+//   - The dead letters for a directory that an inbox cannot write to are retried without a command (unwritable.go).
 //
 // # Terms
-//
-// A queue link is the symbolic link that stands for a shared file in a queue's directory. A shared file has several
-// recipients, and its content is in .relay/shared.
-//
-// An unassigned file waits in the queue <cluster>@, and any collector of the cluster may take it. A pool is a cluster
-// of workers.
 //
 // A fixed file must go to the collector of its queue, as in mode all or in an ordered outbox.
 //
 // A file is in doubt if its collector may have published it, but the queue has no receipt. A stand-in is another
 // collector of the cluster that gets such a file while the file stays in its queue.
 //
-// A trial request tests whether a failing collector works again, and carries one file. A probe carries no file.
+// A released file was retained until the queue forgot its receipt.
 //
-// An obstacle is an entry that an inbox cannot write to. Its trial tests it with one dead letter; see [outbox.Trial].
-//
-// A promise counts a file that the router has assigned to a queue, and that the running claim has not yet renamed.
-//
-// A retained file has a receipt, and stays in its queue until it is processed. Its holder is the collector that issued
-// the receipt. A released file was retained until the queue forgot the receipt. A recall recovers forgotten receipts
-// with a query instead of an upload.
-//
-// A follow-up is a request that a collector has yet to confirm. It deletes or restores the collector's copy of a file.
-//
-// A job is a retained file as an operator sees it (jobs.go). A discard is the request that deletes a job at its holder.
-// A watch asks the holders what they are running (job_watch.go). A cache is a worker of the command work.
-//
-// A lead is a retained file whose state has just changed. The next query asks for its neighbors.
-//
-// A differing copy is a queued file whose content is no longer the content that a collector received under its id.
+// A cache is a worker that the command work runs.
 package delivery
