@@ -3,6 +3,7 @@ package copydir
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -103,3 +104,16 @@ func (in Existing) isSkippable(name string) bool {
 	verdict := in.WithoutPatterns().Judge(intake.Entry{Name: name})
 	return verdict.Decision == intake.Send || verdict.Reason == intake.AwaitsDirRename || verdict.Reason == intake.DoneFlag
 }
+
+// UnenteredError is the ErrUnreadableDir of one directory, which may also be too deep.
+type UnenteredError struct{ Dir string }
+
+func (e UnenteredError) Error() string {
+	return fmt.Sprintf("%q %s", e.Dir, intake.Unentered(e.Dir).Text)
+}
+
+// Unwrap returns ErrUnreadableDir.
+func (e UnenteredError) Unwrap() error { return ErrUnreadableDir }
+
+// IsTooDeep reports whether the directory is beyond [spool.MaxDepth].
+func (e UnenteredError) IsTooDeep() bool { return intake.Unentered(e.Dir) == intake.TooDeep }

@@ -10,7 +10,7 @@
 // Callers get copies of the records, and read their [State]. A record changes only in a transition, which is a method
 // that is named after an event:
 //
-//	presence.go     methods of [Records]  what the finder has seen; never stored
+//	records.go      methods of [Records]  what the finder has seen; never stored
 //	transitions.go  methods of [Ledger]   what has happened to a version; durable after [Ledger.Commit]
 //
 // One goroutine owns a Ledger. Only some methods of Records are safe for concurrent use, and their comments say so.

@@ -3,6 +3,7 @@ package ledger
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
@@ -275,3 +276,97 @@ func (l *Ledger) awaitsRepeat(e Entry) bool {
 
 // Close closes the log without a commit.
 func (l *Ledger) Close() error { return l.log.file.Close() }
+
+// setUp is the end of the first pass with some settings. The files that are older existed at set-up.
+type setUp struct {
+	At    time.Time `json:"at"` // by the node's clock, or by a file's if that is ahead
+	Scope string    `json:"scope,omitempty"`
+}
+
+// SetUp returns the time and the scope of the set-up, which are zero before the first pass.
+func (l *Ledger) SetUp() (at time.Time, scope string) { return l.setUp.At, l.setUp.Scope }
+
+// RecordSetUp is called after each pass, and stores its end if the scope is new. The scope stands for the settings that
+// select the files. The caller commits the change.
+func (l *Ledger) RecordSetUp(scope string, end time.Time) {
+	if l.setUp.Scope == scope {
+		return
+	}
+	l.setUp = setUp{At: end.UTC(), Scope: scope}
+	l.pending.SetUp = l.setUp
+}
+
+// RecoverSetUp prepares a loaded log for the present settings. The next commit stores the changes.
+func (l *Ledger) RecoverSetUp(scope string) {
+	if l.setUp == (setUp{}) && l.predatesTakeover() { // its set-up has ended by its last entry
+		l.setUp = setUp{At: time.UnixMilli(l.loadedUntil).UTC(), Scope: scope}
+		l.pending.SetUp = l.setUp
+	}
+	for _, f := range l.feeds {
+		if f.IsFresh && l.setUp.Scope != scope {
+			f.ForgetProbe()
+			l.SetFeed(f)
+		}
+	}
+}
+
+// predatesTakeover reports whether a release without the lanes for existing files has used the log.
+func (l *Ledger) predatesTakeover() bool {
+	for id := range l.feeds {
+		if id.Lane == LaneNormal && l.feeds[FeedID{id.Target, LaneNormal.ForExisting()}] == nil {
+			return true
+		}
+	}
+	return false
+}
+
+const (
+	// maxTombstones is the size of one generation of tombstones.
+	maxTombstones = 50_000
+	// tombstoneBytes is the size of a tombstone in the log: four bytes of the name's hash, and four of the file's size.
+	tombstoneBytes = 8
+)
+
+// tombstones remembers the last files that a tree has forgotten, in bounded space. Without them, every new file would
+// have to wait for a comparison. A false match costs a query, and a file without a tombstone is sent like a new file.
+type tombstones struct {
+	recent, older map[uint32]uint32 // the sizes by name
+}
+
+// AddTombstone adds a tombstone to the next commit.
+func (l *Ledger) AddTombstone(r Record) {
+	encoded := binary.BigEndian.AppendUint32(slices.Clone(r.Key[:4]), uint32(r.Size))
+	l.tombstones.add(encoded)
+	l.pending.Forgotten = append(l.pending.Forgotten, encoded...)
+}
+
+// add takes tombstones in the form of the log.
+func (t *tombstones) add(encoded []byte) {
+	for ; len(encoded) >= tombstoneBytes; encoded = encoded[tombstoneBytes:] {
+		if t.recent == nil || len(t.recent) >= maxTombstones {
+			t.older = t.recent
+			t.recent = map[uint32]uint32{}
+		}
+		t.recent[binary.BigEndian.Uint32(encoded)] = binary.BigEndian.Uint32(encoded[4:])
+	}
+}
+
+// Tombstone returns the lower half of the size that a name had when it was last forgotten.
+func (l *Ledger) Tombstone(key Sum) (size uint32, found bool) {
+	name := binary.BigEndian.Uint32(key[:])
+	if size, found = l.tombstones.recent[name]; found {
+		return size, true
+	}
+	size, found = l.tombstones.older[name]
+	return size, found
+}
+
+func (t *tombstones) encode() (encoded []byte) {
+	for _, generation := range []map[uint32]uint32{t.older, t.recent} {
+		for name, size := range generation {
+			encoded = binary.BigEndian.AppendUint32(encoded, name)
+			encoded = binary.BigEndian.AppendUint32(encoded, size)
+		}
+	}
+	return encoded
+}

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"reflect"
 	"testing"
@@ -38,5 +39,17 @@ func TestStoredFormatIsStable(t *testing.T) {
 func TestRecordStaysSmall(t *testing.T) {
 	if size := reflect.TypeFor[Record]().Size(); size > 72 {
 		t.Errorf("a record has %d bytes, want at most 72; each byte costs a megabyte for a million files", size)
+	}
+}
+
+func TestTombstonesAreBounded(t *testing.T) {
+	l := newLedger(nil)
+	const last = 3*maxTombstones + 10
+	for i := range last + 1 {
+		l.AddTombstone(Record{Key: SumOf(fmt.Sprint(i))})
+	}
+	_, hasRecent := l.Tombstone(SumOf(fmt.Sprint(last - maxTombstones + 100)))
+	if size := len(l.tombstones.encode()); size > 2*maxTombstones*tombstoneBytes || !hasRecent {
+		t.Errorf("%d bytes; has a recent name: %t", size, hasRecent)
 	}
 }
