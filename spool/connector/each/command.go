@@ -2,17 +2,164 @@ package each
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
+
+// slowCommandTime is how long a command may run before the runner reports it.
+const slowCommandTime = 15 * time.Minute
+
+// errNoOutput is returned for a command that has succeeded without output, if that counts as a failure.
+var errNoOutput = errors.New("the command exited with 0")
+
+// runFor runs the command for a file and publishes what it writes. The caller must then release the input's slot,
+// and call closeScratch and closeOutput.
+func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, commandResult) {
+	defer time.AfterFunc(slowCommandTime, func() {
+		r.reportError(fmt.Errorf("%q: the command has been running for %s; use --timeout to end commands that hang", in.path, slowCommandTime))
+	}).Stop()
+	err := r.begin(in)
+	if errors.Is(err, spool.ErrName) {
+		return verdictRejected, commandResult{err: err}
+	}
+	if err != nil {
+		return verdictBlocked, commandResult{err: err}
+	}
+	wasInputEmpty := in.output != nil && in.isEmpty() // the command may change its input
+	end := r.runWith(in, log)
+	if in.scratch != nil {
+		end = end.withSpaceError(r.store.fullDisk.check(in.scratch.parent, in.scratch.fullDiskMark))
+	}
+	if in.isAbandoned() { // a terminated command may exit with 0
+		end.err = cache.ErrAbandoned
+		return verdictFailed, end
+	}
+	if v := classify(end); v != verdictDone || in.output == nil {
+		return v, end
+	}
+	r.slots.release(in)         // see slots.acquire
+	if in.checkInput() == nil { // once the input is removed, recovery would keep the directory
+		r.closeScratch(in, true)
+	}
+	end.err = r.finishOutput(in, wasInputEmpty, res)
+	if res.IsDropped && log.Text() != "" { // a shell pipe can fail and still exit with 0
+		r.reportError(fmt.Errorf("%q is removed without an output: the command exited with 0, but wrote %q to %s", in.path, log.LastLine(), r.cfg.logStreams()))
+	}
+	switch {
+	case end.err == nil:
+		return verdictDone, end
+	case errors.Is(end.err, errNoOutput), errors.Is(end.err, errInvalidResult), errors.Is(end.err, errFillsDisk):
+		return verdictFailed, end
+	case errors.Is(end.err, spool.ErrName):
+		return verdictRejected, end
+	}
+	end.err = fmt.Errorf("cannot store the command's output: %w", end.err)
+	return verdictBlocked, end
+}
+
+// begin makes an attempt durable before it starts, and creates its scratch directory and its output.
+func (r *runner) begin(in *input) (err error) {
+	if err := in.saveTag(); err != nil {
+		return err
+	}
+	if err := in.saveChecksum(); err != nil {
+		return err
+	}
+	if r.cfg.Scratch {
+		if err := r.createScratch(in); err != nil {
+			return err
+		}
+	}
+	if err := in.dir.Sync(); err != nil || r.cfg.Out == "" {
+		return err
+	}
+	in.output, err = r.createOutput(in)
+	return err
+}
+
+// runWith runs the command, and sends its standard output to the place that the configuration has for it.
+func (r *runner) runWith(in *input, log *command.Log) commandResult {
+	stderr := &command.Stream{Log: log, To: r.cfg.Stderr, IsStderr: true}
+	if in.output != nil {
+		switch out := in.output.content.(type) {
+		case *stream:
+			end := r.run(in, nil, out, stderr)
+			return end.withWriteError(out.writeErr)
+		case *results:
+			end := r.run(in, out, &command.Stream{Log: log, To: r.cfg.Stderr}, stderr)
+			return end.withSpaceError(out.checkSpace())
+		}
+	}
+	stdout := &command.Stream{Log: log, To: r.cfg.Stdout, IsResult: true}
+	end := r.run(in, nil, stdout, stderr)
+	if errors.Is(end.err, command.ErrOutputLeftOpen) {
+		end.err = nil // the command itself succeeded, and all of its own output was copied
+	}
+	hasResult := end.err == nil && stdout.Err == nil && stdout.IsWritten
+	if hasResult && r.cfg.SyncStdout != nil {
+		stdout.Err = r.cfg.SyncStdout()
+	}
+	return end.withWriteError(stdout.Err)
+}
+
+// finishOutput publishes the output of a successful command. Config.Empty decides about an empty one.
+func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error {
+	out := in.output
+	isEmpty, err := out.content.inspect()
+	if err != nil {
+		return err
+	}
+	if results, hasResults := out.content.(*results); hasResults && !isEmpty {
+		r.store.logPublication(results.plan(), r.reportError)
+	}
+	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty
+	switch {
+	case !isEmpty || keepsEmpty:
+		if err := r.publishOutput(in, out); err != nil {
+			return err
+		}
+	case r.cfg.Empty == EmptyFail:
+		return fmt.Errorf("%w, but %s (--empty drop allows that)", errNoOutput, r.cfg.withoutOutput())
+	default:
+		res.IsDropped = true
+		res.droppedEmpty = wasInputEmpty && !r.cfg.HasResults
+	}
+	res.describeOutput(out)
+	if res.IsDropped || res.Results > 0 {
+		p := out.describe(out.published)
+		r.store.logPublication(p, r.reportError)
+		r.unsent.add(p)
+	}
+	return nil
+}
+
+// describeOutput sets the fields that say what an output has published.
+func (res *Result) describeOutput(out *output) {
+	if _, hasResults := out.content.(*results); hasResults {
+		res.Results = out.published.files
+		res.PublishedAs = out.published.renamed
+		return
+	}
+	if out.published.files > 0 {
+		res.PublishedAs = out.published.names[0]
+		res.isSystemEntry = connector.IsSystemEntry(res.PublishedAs, false) && out.isInNodeOutbox()
+	}
+}
 
 // Exit codes with a special meaning, as defined by sysexits.h and by shells.
 const (
@@ -140,4 +287,146 @@ func (r *runner) endProcesses(parent disk.Dir, try int, name string) bool {
 		}
 	}
 	return true
+}
+
+// slots numbers the running commands. Its slot keeps a command apart from parallel commands, and so does its directory
+// with [Config.Scratch]. slots is safe for concurrent use.
+type slots struct {
+	mu     sync.Mutex
+	owners []*input // by number, starting at 1; nil for a free slot
+}
+
+// acquire returns the lowest free number. An attempt releases its slot before it can lend its place to another, so the
+// number never exceeds Config.Parallel.
+func (s *slots) acquire(in *input) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := slices.Index(s.owners, nil)
+	if at < 0 {
+		s.owners = append(s.owners, in)
+		return len(s.owners)
+	}
+	s.owners[at] = in
+	return at + 1
+}
+
+// release frees the slot of an input, if it has one.
+func (s *slots) release(in *input) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at := slices.Index(s.owners, in); at >= 0 {
+		s.owners[at] = nil
+	}
+}
+
+// The names are short, because programs create sockets in $TMPDIR, and the path of a socket has at most 107 bytes.
+const (
+	// ScratchDir is the directory in [Config.ScratchParent] that holds the scratch directories.
+	ScratchDir = "tmp"
+	// scratchHashDigits is how much of the name of a work directory begins the name of its scratch directory.
+	scratchHashDigits = 4
+)
+
+// scratch is the scratch directory of one attempt. The attempt's goroutine owns it.
+type scratch struct {
+	parent       disk.Dir
+	name         string
+	fullDiskMark int64 // from store.fullDisk, before the command started
+}
+
+func (s *scratch) path() string { return filepath.Join(s.parent.Path(), s.name) }
+
+// openScratchDir opens the parent of all scratch directories.
+func (r *runner) openScratchDir(create bool) (disk.Dir, error) {
+	if r.cfg.ScratchParent == "" {
+		return r.store.each.Sub(ScratchDir, create)
+	}
+	parent, err := r.cfg.seams.open(r.cfg.ScratchParent)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = parent.Close() }() // nothing in it needs to be durable
+	return parent.Sub(ScratchDir, create)
+}
+
+// createScratch gives an attempt an empty directory. The caller must call closeScratch, also after an error. No name is
+// used twice, because a process of an earlier attempt may still write to its $TMPDIR.
+func (r *runner) createScratch(in *input) error {
+	parent, err := r.openScratchDir(true)
+	if err != nil {
+		return err
+	}
+	in.scratch = &scratch{parent: parent, fullDiskMark: r.store.fullDisk.mark()}
+	for isTaken := true; isTaken; {
+		in.scratch.name = workName(in.path)[:scratchHashDigits] + strconv.FormatInt(r.scratches.Add(1), 36)
+		_, err := parent.Stat(in.scratch.name)
+		isTaken = err == nil
+	}
+	dir, err := parent.Sub(in.scratch.name, true)
+	if err != nil {
+		return err
+	}
+	return dir.Close()
+}
+
+// closeScratch deletes the scratch directory of an attempt, if it has one. The command may have moved its input there, so
+// the directory becomes a leftover if an input without another copy is gone before it is done.
+func (r *runner) closeScratch(in *input, isDone bool) {
+	s := in.scratch
+	if s == nil {
+		return
+	}
+	in.scratch = nil
+	defer r.store.fullDisk.beginIfFull(s.parent)()
+	mayHoldInput := !isDone && in.trackingID() == "" && in.checkInput() != nil
+	r.clearScratch(s.parent, s.name, mayHoldInput)
+	_ = s.parent.Close() // nothing in it needs to be durable
+}
+
+// clearScratch deletes a scratch directory, or else moves it to leftovers/. The next start repeats that after an error.
+func (r *runner) clearScratch(parent disk.Dir, name string, mayHoldInput bool) {
+	if !mayHoldInput && removeTree(parent, name) == nil {
+		return
+	}
+	kept, err := r.store.clearEntry(parent, name)
+	switch {
+	case err != nil:
+		r.reportError(fmt.Errorf("cannot delete a scratch directory before the next start: %w", err))
+	case kept != "" && mayHoldInput:
+		r.reportError(errors.New("a command has removed its input, and has not succeeded; its scratch directory was moved to " + kept))
+	case kept != "":
+		r.reportError(errors.New("a command has left files in its scratch directory that this user cannot delete; delete them in " + kept))
+	}
+}
+
+// recoverScratch clears the scratch directories of the previous runner, whether or not this runner uses any.
+func (r *runner) recoverScratch() error {
+	parent, err := r.openScratchDir(false)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = parent.Close() }() // nothing in it needs to be durable
+	return disk.Each(parent, func(e disk.Entry) error {
+		mayHoldInput := false
+		err := r.store.eachTry(func(try int, dir *disk.Tree, work disk.Entry) error {
+			if !isWorkName(work.Name) || !strings.HasPrefix(e.Name, work.Name[:scratchHashDigits]) {
+				return nil
+			}
+			if !r.endProcesses(dir, try, work.Name) {
+				return fmt.Errorf("a process of an interrupted attempt is still using %s/%s", dir.Path(), work.Name)
+			}
+			if input, _ := findInput(dir, work.Name); input == "" { // in doubt, the files are kept
+				mayHoldInput = true
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		r.clearScratch(parent, e.Name, mayHoldInput)
+		return nil
+	})
 }

@@ -8,12 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"runtime"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
@@ -246,4 +248,113 @@ func (r *runner) recordCheck(res Result) {
 func mayConcernFile(err error) bool {
 	f, ok := errors.AsType[*remote.Failure](err)
 	return ok && f.MayConcernFile
+}
+
+func (res Result) isRejectedLogin() bool {
+	return res.failure != nil && res.failure.CredentialsChanged != nil
+}
+
+// beginLoginWait pauses all files after a rejected login.
+func (r *runner) beginLoginWait(res Result) {
+	r.login = connector.NewLoginWait(res.failure, r.cfg.seams.scaled(connector.LoginPause))
+	f := r.login.Failure
+	r.status.set(&r.blocker, connector.BlockerOf(f))
+	if r.lastCause != f.Error() || !r.isPaused {
+		r.lastCause = f.Error()
+		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt", f))
+	}
+	r.isPaused = true
+	r.pauses.Reset()
+	if r.check != neverChecked {
+		r.check = checkFailed
+	}
+}
+
+// waitsForLogin reports whether the wait after a rejected login continues. If so, it arranges for loop
+// to wake and ask again.
+func (r *runner) waitsForLogin() bool {
+	if r.login == nil {
+		return false
+	}
+	if !r.login.IsOver() {
+		r.resume = time.After(r.cfg.seams.second)
+		return true
+	}
+	r.login = nil
+	r.pausedUntil = time.Now()
+	return false
+}
+
+// sentRecords stores the Progress of deliveries and locks their fingerprints. It is safe for concurrent use.
+type sentRecords struct {
+	sentLog
+	busy sync.Map // locked fingerprints, each with a channel that unlock closes
+}
+
+// lock waits until no other attempt has the fingerprint. Two copies of a file would share a record.
+func (s *sentRecords) lock(fingerprint string) {
+	for {
+		other, taken := s.busy.LoadOrStore(fingerprint, make(chan struct{}))
+		if !taken {
+			return
+		}
+		<-other.(chan struct{})
+	}
+}
+
+func (s *sentRecords) unlock(fingerprint string) {
+	if done, ok := s.busy.LoadAndDelete(fingerprint); ok {
+		close(done.(chan struct{}))
+	}
+}
+
+// removeOrphanedRecords removes the records whose files are done or were removed, with their traces
+// on the server. A failure on the server is reported, and the next start tries again.
+func (r *runner) removeOrphanedRecords() error {
+	records := r.store.sent.all()
+	if len(records) == 0 {
+		return nil
+	}
+	dead, err := r.deadInputs() // read before the inbox, to which `dead retry` may move a file
+	if err != nil {
+		return err
+	}
+	for _, rec := range records {
+		if dead[rec.Input] {
+			continue
+		}
+		if err := r.removeIfOrphaned(rec); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *runner) removeIfOrphaned(rec sentRecord) error {
+	if waiting, err := r.isWaiting(rec.Input); waiting || err != nil {
+		return err
+	}
+	if err := r.cfg.To.Abandon(r.ctx, rec.Progress); err != nil {
+		r.reportError(fmt.Errorf("cannot remove the unfinished upload of %q: %w", rec.Input, err))
+		return nil
+	}
+	return r.store.sent.remove(rec.Fingerprint)
+}
+
+// deadInputs returns the paths of the dead letters that keep their records.
+func (r *runner) deadInputs() (map[string]bool, error) {
+	paths := map[string]bool{}
+	return paths, DeadLetters{Inbox: r.cfg.Inbox}.Each(r.ctx, func(d Dead) error {
+		paths[d.Name] = paths[d.Name] || d.Code != string(remote.InDoubt)
+		return nil
+	})
+}
+
+// isWaiting reports whether a file with the path is in the inbox or in backoff.
+func (r *runner) isWaiting(path string) (bool, error) {
+	if _, err := r.store.root.Stat(path); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, spool.ErrUnsafe) {
+		return true, err
+	}
+	found, err := Find(r.cfg.Inbox, path)
+	return len(found) > 0, err
 }

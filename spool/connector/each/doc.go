@@ -31,32 +31,32 @@
 //
 // # Files
 //
-// run.go has the main loop, backlog.go sorts the unread files, next.go chooses the next input, and attempt.go runs one
-// attempt.
-// checksum.go detects a command that changes its input. scratch.go keeps parallel commands apart, and shortage.go decides
-// whether an attempt has filled a disk.
-// The package command starts and kills an attempt's processes, and workdir.go manages its directory. output.go publishes
-// its output, which is defined in stream.go or results.go. statement.go describes its run to the results' inbox.
-// outputlog.go records results for a trace, and unsent.go
-// reports results that an outbox leaves out. share.go keeps the outputs off the bare mount point of a share. On Windows,
-// inuse.go waits for a file that another program holds.
+// run.go has the main loop, next.go sorts the unread files and chooses the next input, and attempt.go runs one attempt.
+// command.go runs the attempt's command and keeps parallel commands apart. The package command starts and kills the
+// processes, and workdir.go manages their directory. checksum.go detects a command that changes its input, and shortage.go
+// decides whether an attempt has filled a disk.
 //
-// backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs after a crash, and
-// recover_outputs.go the outputs. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run,
-// and blocked.go reports the ones that wait.
+// output.go publishes an output and defines a stream, and results.go defines a directory of results. statement.go describes
+// the run to the results' inbox. outputlog.go records results for a trace, and unsent.go reports results that an outbox
+// leaves out. share.go keeps the outputs off the bare mount point of a share.
 //
-// A [remote.Destination] takes the place of the command. deliver.go calls it, and sent.go and sentlog.go store its progress.
-// failed.go decides whether a rejection is due to the file or the server, and login.go waits after a rejected login.
-// The packages remote/s3 and remote/sftp implement it.
+// backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs and the outputs after a
+// crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run, and blocked.go reports the
+// ones that wait.
 //
-// [States] returns the state of a tracked file to a node. notes.go stores the states, reconcile.go repairs them, and
-// tag.go keeps the tracking id through a command. link.go links an output, and chain.go waits for it to leave its outbox.
-// waiting.go reports why an output does not leave, and foreign.go frees the outputs of another or a lost inbox.
-// lost.go turns a file that only its sender still has into a dead letter, and refill.go gets a changed file from its sender.
-// substitute.go tracks a file that has lost its tag. deadindex.go finds the dead letters that a sender names,
-// and pending.go the files that are running or wait for their outputs. results_failed.go fails an input whose output has failed.
+// A [remote.Destination] takes the place of the command. deliver.go calls it and waits after a rejected login, and
+// sentlog.go stores its progress. failed.go decides whether a rejection is due to the file or the server. The packages
+// remote/s3 and remote/sftp implement it.
 //
-// attempts.go lets a sender watch and stop the running attempts. cached.go has what differs for `bucket-relay work`.
+// [States] returns the state of a tracked file to a node, and states.go also says why a file is pending. notes.go stores
+// the states, and reconcile.go repairs them. tag.go keeps the tracking id through a command, and tracks a file that has lost
+// its tag. link.go links an output, and chain.go waits for it to leave its outbox. waiting.go reports why an output does not
+// leave, and foreign.go frees the outputs of another or a lost inbox. lost.go makes a dead letter of a file that only its
+// sender still has, or whose output has failed. refill.go gets a changed file from its sender, and deadindex.go finds the
+// dead letters that a sender names.
+//
+// status.go writes the runner's blocker and tally, and watch.go reads the journal for a node. attempts.go lets a sender watch
+// and stop the running attempts. worker.go has what differs for `bucket-relay work`.
 //
 // # On disk
 //

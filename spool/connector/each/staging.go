@@ -14,7 +14,7 @@ import (
 )
 
 // The staging directory of a journal is <outbox>/.each/<ID of the journal>. output.go writes the files in it, and
-// recover_outputs.go recovers them at the start. This file defines their names.
+// recover.go recovers them at the start. This file defines their names.
 const (
 	stageDir    = ".each"
 	partSuffix  = ".part"  // an output that the command may not have finished

@@ -2,11 +2,14 @@ package each
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -227,4 +230,84 @@ func (in *input) copyOriginal(to disk.Dir, name string) (err error) {
 		return err
 	}
 	return f.Sync()
+}
+
+// conflictSuffix matches what an inbox inserts into a name that is in use. See spool.SuffixedName.
+var conflictSuffix = regexp.MustCompile(`~[0-9]+([./]|$)`)
+
+// fileID returns the id in the input's tag. If the tag has none, it derives an id from what all copies of a
+// file have in common: the first hop, the name at the sender, the modification time and the content.
+// The derivation must never change, because runners of different versions must agree.
+func (in *input) fileID(f disk.File) spool.FileID {
+	if id := spool.FileIDOf(in.tag); id != "" {
+		return id
+	}
+	st := f.Opened()
+	sum, err := checksumOf(f, st.Size > maxSummedBytes)
+	if err != nil {
+		return spool.NewFileID([]byte(rand.Text())) // a shared id would make the consumer skip a file
+	}
+	name := in.path
+	origin, _, _ := strings.Cut(spool.HopsOf(in.tag), ",")
+	// An upload without hops may have the time of its arrival. Only its published name then
+	// distinguishes it from a simultaneous upload of the same content.
+	if origin != "" {
+		name = in.nameAtSender()
+	}
+	return spool.NewFileID(fmt.Appendf(nil, "%s\n%s\n%d\n%s", origin, name, st.MTime.UnixNano(), sum))
+}
+
+// nameAtSender returns the input's path without the number and the suffixes that an inbox may have added.
+func (in *input) nameAtSender() string {
+	dir, base := path.Split(in.path)
+	if _, name, ok := spool.SplitNumberedName(base); ok {
+		if _, err := in.inbox.Stat(relayDir + "/" + spool.NumberedFlag); err == nil {
+			base = name
+		}
+	}
+	return conflictSuffix.ReplaceAllString(dir+base, "$1")
+}
+
+// A copy of an inbox without extended attributes, as `rsync -a` makes it, has files without tags that
+// senders still retain. The runner tracks such a file under a substitute id, which is derived from the
+// file's path. A query reads the records of both ids.
+
+const (
+	// trackingFlag is a flag file that exists if the inbox acknowledges processed files. Package inbox creates it.
+	trackingFlag = relayDir + "/acknowledge-processed"
+	// substitutePrefix begins every substitute id. A tracking id that has it by chance is only treated more cautiously.
+	substitutePrefix = "000000"
+)
+
+// substituteID returns the id under which a file without a tag is tracked.
+func substituteID(path string) spool.TrackingID {
+	return substitutePrefix + spool.NewTrackingID([]byte(path))[len(substitutePrefix):]
+}
+
+func isSubstitute(id spool.TrackingID) bool { return strings.HasPrefix(string(id), substitutePrefix) }
+
+// tracksFiles reports whether senders may retain the files of an inbox.
+func tracksFiles(inbox *disk.Tree) bool {
+	_, err := inbox.Stat(trackingFlag)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// setTag records the tag that was read from an input. An input without a tag gets a substitute id if its
+// sender may retain it.
+func (in *input) setTag(tag string) {
+	if tag == "" && tracksFiles(in.inbox) {
+		tag = spool.TrackingTag + string(substituteID(in.path))
+	}
+	in.tag = tag
+	in.isIdentified = true
+	in.isUnreadable = false
+}
+
+// removeDiscardedSubstitute is called when a file with the path succeeds. A query would otherwise report
+// that file as discarded too. Both states are final, so an error is harmless.
+func (s *store) removeDiscardedSubstitute(path string) {
+	name := string(substituteID(path))
+	if n, _ := readNote(s.notes, name); n.kind == noteDiscarded {
+		_ = s.notes.Remove(name)
+	}
 }
