@@ -19,10 +19,10 @@
 //
 // # A round
 //
-//  1. List the source until the new files have settled (listing.go). selector.go and ready.go decide which files are
-//     wanted and finished. shift.go and absence.go decide which records still apply.
-//  2. Compare the staged files of earlier rounds with the listing (stage.go, earlier.go).
-//  3. Download the ready files in parallel (starter.go, download.go), and publish them oldest first (transfer.go, publish.go).
+//  1. List the source until the new files have settled (listing.go). ready.go decides which files are wanted and
+//     finished. absence.go decides which records still apply.
+//  2. Compare the staged files of earlier rounds with the listing (stage.go).
+//  3. Download the ready files in parallel (transfer.go, download.go), and publish them oldest first (publish.go).
 //  4. Delete or move the remote files whose local file has left the outbox (remove.go).
 //  5. After downloads over SFTP, list again to find out which files have outlived them (absence.go).
 //
@@ -34,10 +34,10 @@
 //	  lock                   locked by the process that fetches this source
 //	  status                 its [Status] as JSON, padded with newlines; missing if it is retired
 //	  activity               the last progress of the running process; see [connector.Activity]
-//	  login                  the last run's rejected login, in the same form; see login.go
+//	  login                  the last run's rejected login, in the same form; see failures.go
 //	  versions               the ledger: the latest known version of each remote name
 //	  writing                a flag file that exists while the ledger may have lines that are not durable
-//	  seen                   since when each new version is unchanged, if the settle time is long; see sightings.go
+//	  seen                   since when each new version is unchanged, if the settle time is long; see ready.go
 //	  origins, origins.old   the latest published files, for `trace`
 //	  manifest.<number>      the versions of up to 64 staged files; it is removed after the last of them
 //	  <hash of a version>.<n>              a staged file, of which n bytes are durable

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
@@ -94,4 +95,24 @@ func peekLedger(outbox *disk.Tree, source string) (*ledger, error) {
 	}
 	l, err := loadLedger(dir, source)
 	return l, errors.Join(err, dir.Close())
+}
+
+// Check verifies that this process can write to the outbox and list the source. It opens no remote file, changes
+// nothing, and works beside a running fetcher.
+func Check(ctx context.Context, cfg Config) error {
+	if _, err := newFetcher(cfg); err != nil {
+		return err
+	}
+	if err := connector.CheckWritable(cfg.Out); err != nil {
+		return err
+	}
+	isListed := false
+	err := cfg.Source.List(ctx, nil, func([]remote.Entry) error {
+		isListed = true
+		return errors.New("the first page is enough")
+	})
+	if isListed {
+		return nil
+	}
+	return err
 }

@@ -95,3 +95,6 @@ func DescribeNetworkError(server string, err error) *Failure {
 		Remedy: "if this persists, check the address, the network and the server",
 	}
 }
+
+// Watch makes a connection that Dial has not opened fail after five minutes without traffic.
+func Watch(conn net.Conn) net.Conn { return watchedConn{conn} }

@@ -22,18 +22,16 @@
 //
 // # Files
 //
-//	source.go, remove.go        listing, and deleting or moving an object
-//	version.go                  comparing an object with its listed version
-//	download.go, checksum.go    reading an object, and verifying its content
-//	bucket.go, probe.go         the steps of a delivery, and the test of the store
-//	object.go, multipart.go     the two ways to write an object, with their evidence and checksums
-//	client.go, headers.go       signed requests, and the headers that the operator adds
-//	progress.go                 the deadline of a request
-//	endpoint.go                 the host and the region of a request
-//	settings.go, profile.go     the AWS variables and files
-//	amazon.go                   the checks before Amazon S3 is used by default
-//	credentials.go              the sources of credentials
-//	errors.go                   the cause and the remedy of each error
+//	source.go                listing, and deleting or moving an object
+//	version.go               comparing an object with its listed version
+//	download.go              reading an object, and verifying its content
+//	bucket.go                the steps of a delivery, and the test of the store
+//	object.go, multipart.go  the two ways to write an object, with their evidence and checksums
+//	client.go, headers.go    signed requests with their deadline, and the headers that the operator adds
+//	endpoint.go              the host and the region of a request
+//	settings.go, profile.go  the AWS variables and files, and the checks before Amazon S3 is used by default
+//	credentials.go           the sources of credentials
+//	errors.go                the cause and the remedy of each error
 //
 // DESIGN.md explains the decisions.
 package s3

@@ -36,14 +36,13 @@
 //
 // # Files
 //
-//	source.go, listing.go, move.go    listing, and removing or moving a file
-//	download.go, reader.go            the steps of a download, and its read requests
-//	version.go                        comparing a file with its listed version
-//	handles.go                        servers that allow one open file
-//	upload.go, rename.go, inplace.go  the steps of a delivery, its last step, and the upload without a part
-//	files.go                          the requests that they share
-//	login.go, session.go              opening a connection, with credentials.go and hostkeys.go
-//	pool.go, watchdog.go              sharing connections, and closing idle or hung ones
+//	source.go, listing.go  listing, removing or moving a file, and servers that allow one open file
+//	download.go            the steps of a download, and its read requests
+//	version.go             comparing a file with its listed version
+//	upload.go, rename.go   the steps of a delivery, with or without a part, and its last step
+//	files.go               the requests that they share
+//	login.go               opening a connection, with credentials.go and hostkeys.go
+//	pool.go                sharing connections, and closing idle or hung ones
 //
 // DESIGN.md explains the decisions.
 package sftp
