@@ -193,3 +193,65 @@ func (l osLister) Next(n int) ([]Entry, error) {
 }
 
 func (l osLister) Close() error { return l.f.Close() }
+
+// Limits for the default reserve of a file system.
+const (
+	reservePercent  = 1
+	maxReserveBytes = 256 << 20
+	minFreeInodes   = 16
+)
+
+// Reserve returns the default number of bytes to keep free: 1 % of the file system, at most 256
+// MiB.
+func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, maxReserveBytes) }
+
+// Shortage returns a message if writing n more bytes would leave fewer than reserve bytes free, or
+// if inodes are running out. It returns "" if there is enough space or if the space is unknown.
+func (s Space) Shortage(reserve, n int64) string {
+	if s.TotalBytes > 0 && max(n, 0) > s.FreeBytes-reserve {
+		return fmt.Sprintf("%s are free, and %s are held in reserve", formatBytes(s.FreeBytes), formatBytes(reserve))
+	}
+	if inodes := max(minFreeInodes, s.TotalInodes/1000); s.TotalInodes > 0 && s.FreeInodes <= inodes {
+		return fmt.Sprintf("%d inodes are free, and %d are held in reserve", s.FreeInodes, inodes)
+	}
+	return ""
+}
+
+// formatBytes formats a number of bytes for a message.
+func formatBytes(n int64) string {
+	switch {
+	case n < 1e6:
+		return fmt.Sprintf("%d bytes", n)
+	case n < 1e9:
+		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
+	}
+	return fmt.Sprintf("%.1f GB", float64(n)/1e9)
+}
+
+// Identity distinguishes a file or directory from its copies. It survives a rename and a reboot. It has no
+// device number, because a reboot may change that.
+type Identity struct {
+	// Each field is 0 if it is unknown. Generation and Born distinguish files that have had the same inode number.
+	Inode      uint64
+	Generation uint64
+	Born       int64 // the time of the inode's creation, in nanoseconds since 1970
+}
+
+// Matches reports whether nothing shows that a and b belong to different files. The time counts only without
+// a generation, because btrfs can lose it in a power cut.
+func (a Identity) Matches(b Identity) bool {
+	switch {
+	case a.Inode != 0 && b.Inode != 0 && a.Inode != b.Inode:
+		return false
+	case a.Generation != 0 && b.Generation != 0:
+		return a.Generation == b.Generation
+	}
+	return a.Born == 0 || b.Born == 0 || a.Born == b.Born
+}
+
+// Inheritance is what a directory passes on to the entries that are created in it. Values can be compared.
+type Inheritance struct {
+	setgid     bool
+	group      uint32 // zero without setgid
+	defaultACL string // in the kernel's encoding; empty if there is none
+}

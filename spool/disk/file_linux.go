@@ -2,12 +2,14 @@ package disk
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -237,4 +239,143 @@ func (f *osFile) Reserve(n int64) error {
 		}
 		return err
 	})
+}
+
+const (
+	// directBlock is the required alignment of the address, length and offset of a direct write. It
+	// is the size of a page and of the largest disk sector.
+	directBlock = 4096
+	// minDirectBytes is the minimum size of a direct write. Each direct write waits for the disk, so
+	// smaller writes are faster through the page cache.
+	minDirectBytes = 512 << 10
+)
+
+func (f *osFile) Direct() bool {
+	f.mayDirect = f.use("fcntl", func(fd int) error { return f.setDirect(fd, true) }) == nil
+	return f.mayDirect
+}
+
+// pwrite writes part or all of p at f.off, with direct I/O if possible. Some file systems accept
+// O_DIRECT and then reject the write.
+func (f *osFile) pwrite(fd int, p []byte) (int, error) {
+	if whole := len(p) / directBlock * directBlock; f.mayDirect && f.canDirect(p[:whole]) {
+		err := f.setDirect(fd, true)
+		if err == nil {
+			var n int
+			if n, err = unix.Pwrite(fd, p[:whole], f.off); !errors.Is(err, unix.EINVAL) {
+				return n, err
+			}
+		}
+		f.mayDirect = false
+	}
+	if err := f.setDirect(fd, false); err != nil {
+		return 0, err
+	}
+	return unix.Pwrite(fd, p, f.off)
+}
+
+func (f *osFile) canDirect(p []byte) bool {
+	return len(p) >= minDirectBytes && f.off%directBlock == 0 && uintptr(unsafe.Pointer(&p[0]))%directBlock == 0
+}
+
+func (f *osFile) setDirect(fd int, on bool) error {
+	if f.isDirect == on {
+		return nil
+	}
+	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
+	if err != nil {
+		return err
+	}
+	if flags &^= unix.O_DIRECT; on {
+		flags |= unix.O_DIRECT
+	}
+	if _, err = unix.FcntlInt(uintptr(fd), unix.F_SETFL, flags); err == nil {
+		f.isDirect = on
+	}
+	return err
+}
+
+// Writer requests a read lease, which the kernel grants only if no process has the file open for
+// writing (fcntl(2), Leases). The lease lasts until Close and blocks any process that opens the
+// file for writing, so close the file soon.
+//
+// On FUSE a lease detects only the writers that use this mount, so only a refusal is reliable. NFS 4 and
+// SMB refuse a read lease whenever the server has granted no delegation, so neither answer is reliable.
+func (f *osFile) Writer() (bool, error) {
+	var on FileSystem
+	err := f.use("statfs", func(fd int) (err error) {
+		on, err = f.dir.fileSystemThrough(fd)
+		return err
+	})
+	if err != nil {
+		return false, err
+	}
+	if on.IsLocal() || on.Kind == FUSE {
+		granted, err := f.lease(unix.F_RDLCK)
+		isRefused := !granted && err == nil
+		if isRefused || on.IsLocal() {
+			return isRefused, err
+		}
+	}
+	return false, fmt.Errorf("%w: the file is on %s", ErrNoLease, on.Name)
+}
+
+func (f *osFile) LeaseForWriting() (granted bool, err error) { return f.lease(unix.F_WRLCK) }
+
+func (f *osFile) lease(kind int) (granted bool, err error) {
+	err = f.use("lease", func(fd int) error {
+		_, err := unix.FcntlInt(uintptr(fd), unix.F_SETLEASE, kind)
+		return err
+	})
+	switch {
+	case err == nil:
+		return true, nil
+	case errors.Is(err, unix.EAGAIN):
+		return false, nil
+	case errors.Is(err, os.ErrClosed):
+		return false, err
+	}
+	return false, fmt.Errorf("%w: %w", ErrNoLease, err)
+}
+
+// Clone gives the empty file "to" the content of "from" as a reflink, and reports whether that succeeded. The files
+// share their blocks until one of them changes.
+func Clone(to, from File) bool {
+	target := osFileOf(to)
+	source := osFileOf(from)
+	if target == nil || source == nil {
+		return false
+	}
+	return source.use("clone", func(src int) error {
+		return target.use("clone", func(dst int) error { return unix.IoctlFileClone(dst, src) })
+	}) == nil
+}
+
+// KeepAccessTime keeps reads from changing a file's access time. The kernel permits that only to the owner and to root.
+func KeepAccessTime(f File) {
+	if file := osFileOf(f); file != nil {
+		_ = file.use("fcntl", func(fd int) error {
+			_, err := unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_NOATIME|unix.O_NONBLOCK)
+			return err
+		})
+	}
+}
+
+// Evict drops the clean pages of a file from the page cache, so that the next read comes from the disk. Pages stay if they
+// are not written yet, or if a program has mapped them.
+func Evict(f File) {
+	if file := osFileOf(f); file != nil {
+		_ = file.use("fadvise", func(fd int) error { return unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED) }) // it fails only for a pipe
+	}
+}
+
+// osFileOf returns the file behind the wrappers of this package, or nil.
+func osFileOf(f File) *osFile {
+	switch f := f.(type) {
+	case *osFile:
+		return f
+	case *monitoredFile:
+		return osFileOf(f.File)
+	}
+	return nil
 }

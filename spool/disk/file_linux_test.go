@@ -1,15 +1,19 @@
 package disk
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // mustOpenRead writes a file and opens it with Dir.Open.
@@ -133,5 +137,108 @@ func TestCreatedFileIsWritten(t *testing.T) {
 	}
 	if _, err := d.Create("f", 0o600); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("created again: %v", err)
+	}
+}
+
+// The content must be correct for any write size and file system. Writes that cannot use direct I/O
+// go through the page cache.
+func TestDirectWritesPreserveContent(t *testing.T) {
+	t.Parallel()
+	content := make([]byte, 6<<20+17)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(content)
+	for _, parent := range []string{t.TempDir(), "/dev/shm"} {
+		dir, err := os.MkdirTemp(parent, "direct")
+		if err != nil {
+			t.Skip(err)
+		}
+		t.Cleanup(func() { _ = os.RemoveAll(dir) })
+		for _, pieces := range [][]int{{2 << 20}, {2<<20 + 5}, {3, 2 << 20}, {4096, 1 << 20, 100}, {len(content)}} {
+			d, err := Open(dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f, err := d.Create("f", 0o600)
+			if err != nil {
+				t.Fatal(err)
+			}
+			f.Direct()
+			for left, i := content, 0; len(left) > 0; i++ {
+				n := min(pieces[i%len(pieces)], len(left))
+				if i == 2 { // reopen the file, as a resume does
+					if err := f.Close(); err != nil {
+						t.Fatal(err)
+					}
+					if f, err = d.Append("f"); err != nil {
+						t.Fatal(err)
+					}
+					f.Direct()
+				}
+				if got, err := f.Write(left[:n]); got != n || err != nil {
+					t.Fatalf("%s, pieces %v: %d of %d bytes, %v", dir, pieces, got, n, err)
+				}
+				left = left[n:]
+			}
+			if err := f.Close(); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := os.ReadFile(filepath.Join(dir, "f")); !bytes.Equal(got, content) {
+				t.Errorf("%s, pieces %v: the content differs; read error: %v", dir, pieces, err)
+			}
+			if err := d.Remove("f"); err != nil {
+				t.Fatal(err)
+			}
+			_ = d.Close()
+		}
+	}
+}
+
+// openAs opens a directory as if it were on a file system of the given kind.
+func openAs(t *testing.T, path string, kind Kind) *osDir {
+	t.Helper()
+	opened, err := Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = opened.Close() })
+	d := opened.(*osDir)
+	d.on.Store(&FileSystem{Kind: kind})
+	return d
+}
+
+func TestLeasesAreTrustedOnlyWhereTheyAreMeaningful(t *testing.T) {
+	dir := t.TempDir()
+	writer, err := os.Create(filepath.Join(dir, "open")) // NFS 4 without a delegation refuses the lease like this
+	if err := errors.Join(err, os.WriteFile(filepath.Join(dir, "closed"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = writer.Close() }()
+	for _, c := range []struct {
+		kind          Kind
+		name          string
+		busy, unknown bool
+	}{
+		{Local, "open", true, false}, {Local, "closed", false, false}, {FAT, "closed", false, false},
+		{FUSE, "open", true, false}, {FUSE, "closed", false, true},
+		{NFS, "open", false, true}, {NFS, "closed", false, true}, {SMB, "open", false, true},
+	} {
+		f, err := openAs(t, dir, c.kind).Open(c.name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if busy, err := f.Writer(); busy != c.busy || errors.Is(err, ErrNoLease) != c.unknown {
+			t.Errorf("%+v: %v, %v", c, busy, err)
+		}
+		_ = f.Close()
+	}
+}
+
+func TestBusyMeansInUseOnlyOnSMB(t *testing.T) {
+	for kind, want := range map[Kind]error{SMB: spool.ErrInUse, Local: syscall.EBUSY, NFS: syscall.EBUSY} {
+		d := openAs(t, t.TempDir(), kind)
+		for _, err := range []error{d.fail("open", "a", syscall.EBUSY), d.linkError("rename", "a", d, "b", syscall.EBUSY)} {
+			if !errors.Is(err, want) {
+				t.Errorf("kind %d: got %v, want %v", kind, err, want)
+			}
+		}
 	}
 }
