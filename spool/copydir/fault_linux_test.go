@@ -165,7 +165,7 @@ func TestOnlyManyLongAbsentRecordsAreForgotten(t *testing.T) {
 		r.must(r.call(r.t.Context(), func() error {
 			for i := range maxAbsent + 10 {
 				key := ledger.SumOf(fmt.Sprint(i))
-				r.ledger.Recall(ledger.WithheldCopy{Name: fmt.Sprint(i), Version: 1}) // a record without an entry
+				r.ledger.EnsureRecord(ledger.WithheldCopy{Name: fmt.Sprint(i), Version: 1}) // a record without an entry
 				r.ledger.Vanish(key)
 			}
 			return nil

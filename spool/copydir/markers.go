@@ -181,7 +181,7 @@ func (m *incompleteMarkers) hold(w ledger.WithheldCopy, lost loss) error {
 func (m *incompleteMarkers) miss(w ledger.WithheldCopy) {
 	m.logger.Warn("a marker is not sent, because it was deleted or renamed before all files of its directory were copied", "name", w.Name,
 		"remedy", "move or delete a directory only after `wait` has succeeded")
-	r := m.ledger.Recall(w)
+	r := m.ledger.EnsureRecord(w)
 	m.onLost(w.Name, true)
 	m.outcomes.owe(w.Name, r.Key, w.To.List(), true, remote.ErrGone)
 	m.drop(w)

@@ -202,8 +202,8 @@ func (l *Ledger) Forget(key Sum) {
 	l.compacted -= 2 // its entry and its record are obsolete
 }
 
-// Recall returns the record for the name of a withheld copy. If the name was forgotten, it adds an [Unseen] record.
-func (l *Ledger) Recall(w WithheldCopy) Record {
+// EnsureRecord returns the record for the name of a withheld copy. If the name was forgotten, it adds an [Unseen] record.
+func (l *Ledger) EnsureRecord(w WithheldCopy) Record {
 	key := SumOf(w.Name)
 	if !l.records.Get(key).Exists() {
 		l.replace(Record{Key: key, Version: w.Version, Size: w.Size})

@@ -88,7 +88,7 @@ func (r *rig) transitions() map[string]func(Sum) {
 		"Reassign":         func(key Sum) { r.Reassign(key, first, []string{second}) },
 		"FindDamage":       func(key Sum) { r.FindDamage(key, old, []string{first}) },
 		"Backdate":         func(key Sum) { r.Backdate(key, written) },
-		"Recall":           func(Sum) { r.Recall(WithheldCopy{Name: name, Version: 1, Size: 5}) },
+		"EnsureRecord":     func(Sum) { r.EnsureRecord(WithheldCopy{Name: name, Version: 1, Size: 5}) },
 	}
 }
 
@@ -142,7 +142,7 @@ func TestTransitions(t *testing.T) {
 		{Unrecorded, "AddVersion", Unqueued, "due"},
 		{Unrecorded, "AddVersion/young", Unqueued, "due racy"},
 		{Unrecorded, "AddVersion/young Confirm", Unqueued, "due"},
-		{Unrecorded, "Recall", Unseen, ""},
+		{Unrecorded, "EnsureRecord", Unseen, ""},
 		{Unrecorded, "List Recognize Confirm Owe Discard Miss", Unrecorded, ""},
 
 		{Unqueued, "FinishRead", Unqueued, "due read"},
@@ -163,7 +163,7 @@ func TestTransitions(t *testing.T) {
 		{Copied, "RecountDue", Unqueued, "due read"},
 		{Copied, "Owe", Unqueued, "owed read"},
 		{Copied, "ChangeMode", Copied, "executable read"},
-		{Copied, "Recall Backdate", Copied, "read"},
+		{Copied, "EnsureRecord Backdate", Copied, "read"},
 
 		{Discarded, "Repeat FinishEntry", Discarded, "discarded read"},
 		{Discarded, "Repeat ResendDiscarded", Unqueued, "due read"},
