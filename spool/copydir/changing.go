@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// This file handles the files that keep changing.
+// This file handles the files that keep changing. A version is unsettled if it is taken while its file keeps changing.
 //
 // A version may be skipped only where nothing is lost: the inbox replaces files, or the next version extends it. There, a
 // version is withheld while an earlier version is queued, and during a pause of intake.Interval after that version was queued.

@@ -1,54 +1,46 @@
 // Package copydir sends the files of a directory that it only reads, each version once and whole. A [Copier] runs beside
-// an outbox and fills its queues. [Survey] and [SkipExisting] serve the set-up commands.
+// an outbox and fills its queues. [Survey] and [SkipExisting] serve the set-up commands, and a [Verification] compares the
+// directory with the inboxes on request, beside the copier.
 //
-// Package intake finds the complete files, and [Source] reads them. Each new version becomes an entry of a log. Each
-// target has cursors in the log, which advance while the target has buffer space. The backlog therefore stays in the
-// copied directory. DESIGN.md follows one file; to read the code, start at Copier.step, and see parts.go for the parts.
+// # Steps
+//
+// Package intake finds the complete files, and [Source] reads them. Each new version of a file then takes four steps:
+//
+//	P1 append an entry for the version to the log, sync                scanner.go
+//	P2 copy the file into stage/, sync                                 batch.go, staging.go
+//	P3 append the queues' new cursors and the staged name, sync        staging.go
+//	P4 move the staged copy into its queues                            staging.go
+//
+// The outbox then delivers the copy like any other file. Consecutive entries take P2 to P4 as a batch, and share their syncs.
+//
+// Each queue has cursors in the log, which advance only while the queue has buffer space. The backlog therefore stays in the
+// copied directory.
+//
+// After P3, a missing staged file was queued. A file that is still staged after a crash, or that P2 cannot read, is owed to
+// its queues: their cursors have passed it without a copy. When it is next found complete, it gets another entry for only
+// those queues.
+//
+// Two kinds of copy are complete after P2, but are withheld from their queues for a time (withheld.go). One is a marker,
+// which is a file that matches the setting send_last (markers.go). The other is a file that keeps changing (changing.go).
+//
+// A file that an inbox may already have is compared with that inbox before P2 (takeover.go). That includes a refill, which
+// sends all current files to an inbox that replaces files and lacks them.
+//
+// To read the code, start at Copier.step, which is one turn of the copier's loop; parts.go connects the types that it calls.
+// DESIGN.md follows one file with examples, and explains the exceptions.
 //
 // # Terms
 //
 // A target is the queue of one inbox, or the unassigned queue of a cluster, whose files any of its inboxes may take.
 //
-// An entry says that a version of a file is due, and its seq is its position in the log. A record describes the latest
-// version of a name. The ledger is the log with its state in memory, and package ledger implements it. Messages call the
-// log "the record of copied files".
+// The ledger is the log with its state in memory. Messages call the log "the record of copied files". An entry says that a
+// version of a file is due, and its seq is its position in the log. A record describes the latest version of a name. Its
+// stamp is a hash of the file's size and times, and its [ledger.State] says whether the version was copied, and if not, why.
 //
-// A lane is a class of entries that must not wait behind the other classes, such as large files. A feed is the cursor of
-// one target in one lane. A feed is settled up to a cursor at which the target's queue was empty.
+// A feed is the cursor of one target in one lane. A lane is a class of entries that must not wait behind the other classes,
+// such as large files. A feed is settled up to a cursor at which the target's queue was empty.
 //
-// A hold is the reason why a feed waits for space: a full buffer, busy workers or the disk.
-//
-// A pass is one listing of the whole directory by the finder. A step is one turn of the copier's loop. A batch is the
-// consecutive entries whose copies share their syncs.
-//
-// A stamp is a hash of a file's size and times. A read is torn if the file changes during the read. An original is
-// damaged if it has the stamp of its record, but another digest. A version is unsettled if it is taken while its file keeps
-// changing.
-//
-// A version is owed to a target whose feed has passed it without a copy. It is skipped if the operator chose at set-up not
-// to send it, missed if it was deleted before it was copied, and discarded if its copy left the outbox without a receipt.
-//
-// A marker is a file that matches the setting send_last. A withheld copy is complete but not queued yet, because it is a
-// marker or because its file keeps changing.
-//
-// A refill sends all current files to an inbox that replaces files and lacks them. In a takeover, an inquiry asks a target
-// which files it already has, and yields a verdict for each file. A fresh target has no such files. A version is doubted
-// if an inbox may have it although no record shows that. A tombstone is what a tree keeps of a forgotten file.
-//
-// A directory is unwritable if an inbox cannot write to it. The dead letters name it, and further files for it become owed.
-//
-// A [Verification] compares the directory with its targets on request, beside the copier. Each of its rounds walks the
-// directory, and reads the files in groups.
-//
-// # Steps
-//
-//	P1 append an entry for each new version, sync                      scanner.go
-//	P2 copy the next files of some feeds into stage/, sync             batch.go, staging.go
-//	P3 append the feeds' new cursors and the staged names, sync
-//	P4 move the staged files into their queues
-//
-// After P3, a missing staged file was queued. A file that is still staged after a crash, or that P2 cannot read, is owed
-// to its targets. When it is next found complete, it gets another entry for only those targets.
+// A pass is one listing of the whole directory by the finder of package intake.
 //
 // # On disk
 //

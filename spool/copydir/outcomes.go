@@ -105,7 +105,8 @@ func (o *readOutcomes) applyCompared(f *comparedFile) error {
 // maxTorn bounds tornFiles.
 const maxTorn = 1024
 
-// tornFiles says since when each file has changed during every read. [Status.Restless] reports these files.
+// tornFiles says since when every read of each file has been torn: the file has changed during the read.
+// [Status.Restless] reports these files.
 type tornFiles map[string]time.Time
 
 func (t tornFiles) add(name string) {

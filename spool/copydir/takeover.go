@@ -183,7 +183,7 @@ func (t *takeover) modeOf(r ledger.Record) spool.Mode {
 // maxRestoreTime is how long a restore waits for the files that the first pass has found unfinished or touched.
 const maxRestoreTime = time.Minute
 
-// doubts finds the new versions that an inbox may have although no record shows it: the names that return to a tree,
+// doubts finds the doubted versions, which an inbox may have although no record shows it: the names that return to a tree,
 // and the files that have changed since a restored log was saved. They are compared with the inboxes that replace files.
 type doubts struct {
 	ledger   *ledger.Ledger
@@ -234,7 +234,8 @@ type Failure struct {
 	Since time.Time
 }
 
-// inquiry asks a target about the next entries of one feed, and retries until it responds.
+// inquiry asks a target which of the next entries of one feed it already has, and retries until it responds. It yields a
+// verdict for each file. A target that has no such files at all is fresh.
 type inquiry struct {
 	target  string
 	end     uint64 // it covers the entries below this seq

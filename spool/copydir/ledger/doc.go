@@ -1,4 +1,4 @@
-// Package ledger stores what a copier knows about the files of a copied directory. Package copydir defines the terms, and
+// Package ledger stores what a copier knows about the files of a copied directory. Package copydir defines the main terms, and
 // its DESIGN.md draws the states of a record.
 //
 // A [Ledger] is a log with its state in memory. An [Entry] says that a version of a file is due, a [Feed] is the position
