@@ -258,3 +258,122 @@ func (s *state) keepGrants(grants []Grant) {
 		}
 	}
 }
+
+// Decisions says when an operator last decided each part of a site's rights. A restore can repeat a revision with
+// other rights, so the revision alone does not show whether a grant or a token is newer.
+//
+// The map is indexed by the name of a part, such as a scope, an option of an inbox or the lifetime of the token. The
+// table only stores these names. Package access defines their meaning.
+type Decisions map[string]Decision
+
+// Decision identifies a change of a grant.
+type Decision struct {
+	Revision uint64 `json:"revision,omitempty"` // of the grant after the change
+	AtS      int64  `json:"at_s,omitempty"`     // seconds since 1970; 0 if the time is unknown
+}
+
+// The limits of [Decisions]. They keep a grant far below the size limit of a snapshot's record.
+const (
+	MaxDecisions = 500
+	maxPartBytes = 256
+)
+
+// check validates the decisions in the grant of a token.
+func (d Decisions) check(token string) error {
+	isMalformed := func(part string) bool { return part == "" || len(part) > maxPartBytes }
+	if len(d) > MaxDecisions || slices.ContainsFunc(slices.Collect(maps.Keys(d)), isMalformed) {
+		return fail(ErrInvalid, "grant %s has too many decisions, or a malformed one", token)
+	}
+	return nil
+}
+
+// ScopeWork marks a token that any number of short-lived workers share. It permits nothing by itself. Members issue
+// such a token only at [LevelWork], because an older member would report the workers as copies of one site.
+const ScopeWork = "work"
+
+// workerSuffixBytes is how much of its node id a worker has in its name.
+const workerSuffixBytes = 8
+
+// MaxWorkInvitationBytes limits the name in a token with [ScopeWork], so that the workers' names are valid.
+const MaxWorkInvitationBytes = 90
+
+// WorkerName returns the name of a node whose token has [ScopeWork]. The node id derives from the node's key pair, so
+// a worker cannot choose its name.
+func WorkerName(invitation, node string) string {
+	return invitation + "-" + node[:min(len(node), workerSuffixBytes)]
+}
+
+// IsForWorkers reports whether the grant has [ScopeWork].
+func (g Grant) IsForWorkers() bool { return slices.Contains(g.Scopes, ScopeWork) }
+
+// NameOf returns the name of a node that uses the grant's token.
+func (g Grant) NameOf(node string) string {
+	if g.IsForWorkers() {
+		return WorkerName(g.Site, node)
+	}
+	return g.Site
+}
+
+// InvitesWorkers reports whether an invitation that is not revoked lets workers take the jobs of a cluster.
+func (t Table) InvitesWorkers(cluster ClusterName) bool {
+	return t.Clusters[cluster].InvitesWorkers || slices.ContainsFunc(t.Grants, func(g Grant) bool {
+		return g.IsForWorkers() && g.Allows("collect:"+string(cluster)) && !t.IsRevoked(g.Token)
+	})
+}
+
+// Approval lets one device of a site exchange its token for a token of a newer network key.
+type Approval struct {
+	Node string `json:"node"` // the device's node id
+	Key  string `json:"key"`  // id of the newer network key
+	// Signature is made with that network key, because a holder of the old network key can write to the table. A
+	// site's table omits it.
+	Signature string `json:"signature,omitempty"`
+}
+
+// ApprovalPut replaces the approvals of grants, all or none. It leaves their revisions unchanged, and ignores a
+// token that has no grant. The command needs [LevelApprovals].
+type ApprovalPut struct {
+	Grants []GrantApprovals `json:"grants"`
+}
+
+// GrantApprovals has all approvals of one grant.
+type GrantApprovals struct {
+	Token     string     `json:"token"`
+	Approvals []Approval `json:"approvals,omitempty"`
+}
+
+func (ApprovalPut) kind() Kind { return KindApprovalPut }
+
+// maxApprovals exceeds the number of devices that members list for one site's token.
+const maxApprovals = 16
+
+func checkApprovals(token string, approvals []Approval) error {
+	const maxSignatureBytes = 100
+	isInvalid := func(a Approval) bool {
+		return CheckIdent(a.Node) != nil || CheckIdent(a.Key) != nil || len(a.Signature) > maxSignatureBytes
+	}
+	if len(approvals) > maxApprovals || slices.ContainsFunc(approvals, isInvalid) {
+		return fail(ErrInvalid, "grant %.100q has an invalid approval, or more than %d approvals", token, maxApprovals)
+	}
+	return nil
+}
+
+func (s *state) approvalPut(index uint64, b ApprovalPut) (Result, error) {
+	grants := slices.Clone(s.grants)
+	changed := false
+	for _, g := range b.Grants {
+		if err := checkApprovals(g.Token, g.Approvals); err != nil {
+			return Result{}, err
+		}
+		if i, found := slices.BinarySearchFunc(grants, g.Token, grantByToken); found && !slices.Equal(grants[i].Approvals, g.Approvals) {
+			// an empty list becomes nil, as after a restore
+			grants[i].Approvals = slices.Concat(g.Approvals)
+			changed = true
+		}
+	}
+	if changed {
+		s.grants = grants
+		s.tableIndex = index
+	}
+	return Result{Changed: changed}, nil
+}

@@ -145,3 +145,11 @@ func (f *FSM) Failed() error {
 	defer f.mu.RUnlock()
 	return f.failed
 }
+
+// Beat returns the heartbeat state of an external collector, or the zero Beat. Unlike Beats, it copies
+// nothing.
+func (f *FSM) Beat(id CollectorID) Beat {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return f.s.beats[id]
+}

@@ -196,3 +196,42 @@ func normalizeHost(host string) string {
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
+
+// FailoverNever is the value of [Cluster.FailoverAfter] that turns off fail-over of files in doubt,
+// which are files that were sent but got no response.
+//
+// The value is one millisecond less than seven days, the largest failover_after that any release
+// accepts. Every release can therefore store and replicate it. Releases up to 0.3.0 treat it as an
+// ordinary duration, and fail over after seven days.
+const FailoverNever = maxFailover - time.Millisecond
+
+// NeverText is how configuration files, commands and the API spell [FailoverNever].
+const NeverText = "never"
+
+// FormatFailover returns a cluster's failover_after for display.
+func FormatFailover(d time.Duration) string {
+	if d == FailoverNever {
+		return NeverText
+	}
+	return d.String()
+}
+
+// tunnelDomain ends the address of a node that is reached through a tunnel. RFC 6761 reserves
+// .invalid, so a release without tunnels cannot resolve the address, and its files wait.
+const tunnelDomain = ".tunnel.invalid"
+
+// TunnelHost returns the address of the collectors of a client node that receives through a tunnel.
+// The address is unique although many sites have the same private IP address. The ports at this
+// address only tell the node's collectors apart.
+func TunnelHost(node string) string { return node + tunnelDomain }
+
+// TunnelNode is the inverse of TunnelHost. ok is false for any other address.
+func TunnelNode(host string) (node string, ok bool) {
+	return strings.CutSuffix(normalizeHost(host), tunnelDomain)
+}
+
+// Tunneled reports whether the collector is reached through a tunnel.
+func (c Collector) Tunneled() bool {
+	_, ok := TunnelNode(c.Address)
+	return ok
+}
