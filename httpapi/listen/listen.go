@@ -260,3 +260,98 @@ func Uncount(conn net.Conn) {
 		c.listener.release(c)
 	}
 }
+
+// evictAfter is how long a connection must have been idle before a full listener closes it in favor
+// of a new connection. Idle connections therefore do not keep new clients out, although the idle
+// timeout is long.
+const evictAfter = time.Minute
+
+// trackIdle is the ConnState hook of a server. It keeps the list of idle connections of a [Listener].
+func trackIdle(conn net.Conn, state http.ConnState) {
+	c, ok := dial.Unwrap[*countedConn](conn)
+	if !ok {
+		return
+	}
+	l := c.listener
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unlistLocked(c)
+	if state == http.StateIdle && !c.released {
+		c.idle = l.idle.PushBack(c)
+		c.idleSince = time.Now()
+	}
+}
+
+// evictFor closes the connection that has been idle longest if a limit would reject a connection
+// from peer.
+func (l *Listener) evictFor(peer netip.Addr) {
+	if c := l.evictionCandidate(peer); c != nil {
+		_ = c.Close() // its client opens a new connection for the next request
+	}
+}
+
+func (l *Listener) evictionCandidate(peer netip.Addr) *countedConn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	peerFull := l.peers[peer] >= l.limits.ConnsPerPeer
+	if !peerFull && l.open < l.limits.Conns {
+		return nil
+	}
+	for e := l.idle.Front(); e != nil; e = e.Next() {
+		c := e.Value.(*countedConn)
+		if time.Since(c.idleSince) < l.evictAfter {
+			break
+		}
+		if !peerFull || c.peer == peer {
+			return c
+		}
+	}
+	return nil
+}
+
+func (l *Listener) unlistLocked(c *countedConn) {
+	if c.idle != nil {
+		l.idle.Remove(c.idle)
+		c.idle = nil
+	}
+}
+
+// unusedConns has the connections of a server that have not sent their first request. A client leaves one behind if another
+// connection becomes free while it dials. [http.Server.Shutdown] would wait five seconds for each, although it serves no
+// further request. The zero value is ready to use. Safe for concurrent use.
+type unusedConns struct {
+	mu       sync.Mutex
+	conns    map[net.Conn]bool
+	isClosed bool
+}
+
+// track is a ConnState hook.
+func (u *unusedConns) track(conn net.Conn, state http.ConnState) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case state != http.StateNew:
+		delete(u.conns, conn)
+	case u.isClosed:
+		go closeUnused(conn)
+	case u.conns == nil:
+		u.conns = map[net.Conn]bool{conn: true}
+	default:
+		u.conns[conn] = true
+	}
+}
+
+// close closes the unused connections, and any that the server still accepts. The shutdown must have begun.
+func (u *unusedConns) close() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.isClosed = true
+	for conn := range u.conns {
+		go closeUnused(conn)
+	}
+}
+
+// closeUnused may block for seconds, because TLS writes to the peer.
+func closeUnused(conn net.Conn) {
+	_ = conn.Close() // no response was written
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest/wiretest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
 func TestConnectionsAboveTheLimit(t *testing.T) {
@@ -188,4 +189,60 @@ func TestPeerLimitExceedsMaxConn(t *testing.T) {
 	if l := DefaultLimits(); l.ConnsPerPeer < 2*maxConn || l.Conns <= l.ConnsPerPeer || l.MaxHeaderBytes < 64<<10 {
 		t.Errorf("limits %+v", l)
 	}
+}
+
+func TestFullListenerClosesAnIdleConnection(t *testing.T) {
+	t.Parallel()
+	for _, limits := range []Limits{{ConnsPerPeer: 2}, {Conns: 2}} {
+		ln, err := TCP(t.Context(), nil, "127.0.0.1:0", limits)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ln.evictAfter = 0
+		serve(t, NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }), limits, nil), ln)
+		get := func(c *wiretest.Conn) int {
+			c.Send("", "GET / HTTP/1.1", "Host: x")
+			resp, _ := c.ReadResponse()
+			return resp.StatusCode
+		}
+		busy, idle := wiretest.Dial(t, ln.Addr().String()), wiretest.Dial(t, ln.Addr().String())
+		busy.Send("a", "PUT / HTTP/1.1", "Host: x", "Content-Length: 2")
+		get(idle)
+		nodetest.Eventually(t, "a third connection is accepted", func() (bool, string) {
+			status := get(wiretest.Dial(t, ln.Addr().String()))
+			return status == http.StatusOK, fmt.Sprint("status ", status)
+		})
+		if _, err := idle.In.ReadByte(); err == nil {
+			t.Errorf("%+v: the idle connection is still open", limits)
+		}
+		busy.Send("b")
+		if resp, _ := busy.ReadResponse(); resp.StatusCode != http.StatusOK {
+			t.Errorf("%+v: the busy connection got %d", limits, resp.StatusCode)
+		}
+	}
+}
+
+func TestShutdownWaitsOnlyForRequests(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		const handlerTime = 2 * time.Second
+		server := NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(handlerTime) }), Limits{}, nil)
+		ln := simnet.Listen(t, "127.0.0.1:0")
+		go func() { _ = server.Serve(ln) }()
+		simnet.Dial(t, ln.Addr().String()) // stays unused
+		busy := simnet.Dial(t, ln.Addr().String())
+		if _, err := io.WriteString(busy, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(handlerTime / 2)
+
+		began := time.Now()
+		if err := server.Shutdown(t.Context()); err != nil || time.Since(began) > handlerTime {
+			t.Errorf("the shutdown took %s: %v", time.Since(began), err)
+		}
+		status := make([]byte, len("HTTP/1.1 200"))
+		if _, err := io.ReadFull(busy, status); string(status) != "HTTP/1.1 200" {
+			t.Errorf("the request in flight got %q, %v", status, err)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -292,4 +293,60 @@ func (p laneParts) addSite(site SiteRow, rates arrivals) {
 		}
 		p.senders[q.Cluster] = append(p.senders[q.Cluster], end)
 	}
+}
+
+// Invitation is a valid invitation that no listed site uses.
+type Invitation struct {
+	Name         string `json:"name"`
+	TokenID      string `json:"token_id"`
+	IsForWorkers bool   `json:"for_workers,omitempty"`
+}
+
+func (i Invitation) matches(f filter) bool { return f.matches(i.Name) }
+
+// unusedInvitations returns the unused invitations in a table, sorted by name.
+func unusedInvitations(table fsm.Table, sites []SiteRow, now time.Time) (unused []Invitation) {
+	used := make(map[string]bool, len(sites))
+	for _, site := range sites {
+		used[site.token] = true
+	}
+	for _, g := range table.Grants {
+		isUnused := g.Site != "" && !used[g.Token]
+		isExpired := !g.Renews() && g.ExpiresMS <= now.UnixMilli()
+		if isUnused && !isExpired && !table.IsRevoked(g.Token) {
+			unused = append(unused, Invitation{Name: g.Site, TokenID: g.Token, IsForWorkers: g.IsForWorkers()})
+		}
+	}
+	slices.SortStableFunc(unused, func(a, b Invitation) int { return httpapi.CompareNames(a.Name, b.Name) })
+	return unused
+}
+
+// expectations returns one result for each expectation. All members evaluate it, and webhooks receive
+// the leader's result. A result is pending only if no member has evaluated it.
+func (s *survey) expectations() (all []httpapi.Expectation) {
+	var results []httpapi.Expectation
+	for _, n := range s.nodes {
+		if n.Status.Role == httpapi.RoleLeader {
+			results = slices.Concat(n.Status.Expectations, results)
+		} else {
+			results = append(results, n.Status.Expectations...)
+		}
+	}
+	for _, same := range groupBy(results, func(e httpapi.Expectation) string { return e.Name }) {
+		all = append(all, same[max(0, slices.IndexFunc(same, func(e httpapi.Expectation) bool { return e.State != httpapi.ExpectPending }))])
+	}
+	return all
+}
+
+// markLateSites marks the sites whose expected files are overdue, and sorts them before the sites that are ok.
+func (s *survey) markLateSites() {
+	overdue := httpapi.OverdueBySender(s.expectations())
+	for i := range s.sites {
+		site := &s.sites[i]
+		for _, e := range overdue.Of(site.Name) {
+			site.Late = append(site.Late, e.Name)
+			site.lateIn = append(site.lateIn, e.Cluster)
+		}
+	}
+	slices.SortStableFunc(s.sites, siteOrders["status"])
 }

@@ -1,12 +1,16 @@
 package tables
 
 import (
+	"cmp"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
@@ -133,4 +137,136 @@ func (v view) encode() (*admin.Encoded, error) {
 		return v.of.encoded()
 	}
 	return admin.Encode(v.table)
+}
+
+// grantList is a list of grants, sorted by token id, with its digest.
+type grantList struct {
+	grants []fsm.Grant
+	sum    digest
+}
+
+func (l *grantList) add(g fsm.Grant) {
+	if n := len(l.grants); n == 0 || l.grants[n-1].Token != g.Token {
+		raw, _ := json.Marshal(g) // strings and numbers always encode
+		l.grants = append(l.grants, g)
+		l.sum = digestOf(l.sum[:], raw)
+	}
+}
+
+// with returns a copy of the list in which g replaces any grant of the same token.
+func (l *grantList) with(g fsm.Grant) grantList {
+	out := grantList{slices.DeleteFunc(slices.Clone(l.grants), func(other fsm.Grant) bool { return other.Token == g.Token }), l.sum}
+	out.add(g)
+	slices.SortFunc(out.grants, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+	return out
+}
+
+// grantIndex has the grants of a snapshot in the forms that the views need. It is immutable once built.
+type grantIndex struct {
+	all grantList // for members
+	// barred has the sites that have lost the right to send, by cluster. The key * has those that had the
+	// wildcard, and anyCluster has them all.
+	barred map[string]grantList
+}
+
+const anyCluster = ""
+
+func newGrantIndex(grants []fsm.Grant) *grantIndex {
+	index := &grantIndex{barred: map[string]grantList{}}
+	for _, g := range grants {
+		index.all.add(g)
+		for _, scope := range g.Withdrawn {
+			if scope == httpapi.ScopeUnknown {
+				scope = "send:" + httpapi.EveryCluster
+			}
+			if cluster, isSend := strings.CutPrefix(scope, "send:"); isSend {
+				for _, key := range []string{cluster, anyCluster} {
+					list := index.barred[key]
+					list.add(forSites(g))
+					index.barred[key] = list
+				}
+			}
+		}
+	}
+	return index
+}
+
+// forSites returns the part of a grant that sites need.
+func forSites(g fsm.Grant) fsm.Grant {
+	return fsm.Grant{Token: g.Token, Revision: g.Revision, Scopes: g.Scopes, Withdrawn: g.Withdrawn}
+}
+
+// visibleTo returns the grants in a view. A member gets all of them. A site gets those of the senders that it
+// must reject, and its own while its token has another revision, which tells it to fetch a new token.
+func (index *grantIndex) visibleTo(sc scope) (visible grantList) {
+	if sc.isMember {
+		return index.all
+	}
+	var lists []grantList
+	for _, cluster := range sc.collects {
+		lists = append(lists, index.barred[cluster])
+	}
+	own, found := fsm.Table{Grants: index.all.grants}.Grant(sc.caller.Token)
+	if found && sc.site != "" && own.Revision != sc.caller.Revision {
+		var list grantList
+		list.add(forSites(own))
+		lists = append(lists, list)
+	}
+	for _, list := range lists {
+		switch {
+		case len(list.grants) == 0:
+		case len(visible.grants) == 0:
+			visible = list
+		default:
+			merged := slices.Concat(visible.grants, list.grants)
+			slices.SortFunc(merged, func(a, b fsm.Grant) int { return cmp.Compare(a.Token, b.Token) })
+			visible = grantList{slices.CompactFunc(merged, fsm.Grant.Equal), digestOf(visible.sum[:], list.sum[:])}
+		}
+	}
+	return visible
+}
+
+// withApproval adds a site's approval for the member's newest network key, which tells the site to fetch a new token.
+func (s *snapshot) withApproval(visible grantList, sc scope) grantList {
+	if sc.site == "" || len(s.Keys) == 0 || sc.caller.Key == s.Keys[0] {
+		return visible
+	}
+	own, _ := fsm.Table{Grants: s.grants.all.grants}.Grant(sc.caller.Token)
+	if !slices.ContainsFunc(own.Approvals, func(a fsm.Approval) bool { return a.Node == sc.site && a.Key == s.Keys[0] }) {
+		return visible
+	}
+	if listed, found := (fsm.Table{Grants: visible.grants}).Grant(own.Token); found {
+		own = listed
+	}
+	own = forSites(own)
+	own.Approvals = []fsm.Approval{{Node: sc.site, Key: s.Keys[0]}}
+	return visible.with(own)
+}
+
+// repeatedRevision is added to a revision that has stood for other rights before a restore. No grant reaches it.
+const repeatedRevision = 1 << 32
+
+// withRepeatedRevision adds a site's grant if its token has the same revision and other rights. A site of any version
+// fetches a token only for another revision.
+func (s *snapshot) withRepeatedRevision(visible grantList, sc scope) grantList {
+	if sc.caller.Rights == nil {
+		return visible
+	}
+	own, found := fsm.Table{Grants: s.grants.all.grants}.Grant(sc.caller.Token)
+	if !found || own.Revision != sc.caller.Revision {
+		return visible
+	}
+	own.Revision += repeatedRevision
+	return visible.with(forSites(own))
+}
+
+// collectedBy returns the keys of grantIndex.barred that concern a site.
+func collectedBy(caller httpapi.Caller) []string {
+	switch {
+	case len(caller.Collects) == 0:
+		return nil
+	case slices.Contains(caller.Collects, httpapi.EveryCluster):
+		return []string{anyCluster}
+	}
+	return append([]string{httpapi.EveryCluster}, caller.Collects...)
 }
