@@ -152,7 +152,7 @@
 // # Taking over
 //
 // The sender of a copied directory asks with "RELAY-ASK /existing" which files another program has put into the inbox.
-// "RELAY-ASK /verify" also compares the sender's own files; verify.go has its format.
+// "RELAY-ASK /verify" also compares the sender's own files; takeover.go has its format.
 // The request may have Relay-To, Relay-Cluster, Relay-Sender and Relay-Hops. Its body is {"outbox":ID,"files":[...]}
 // with up to 512 of [spool.Candidate], and no null. The response is a [spool.Matches] of the type
 // application/vnd.bucket-relay.matches+json. A collector without the feature responds 405, and gets all files.

@@ -1,6 +1,8 @@
 package compress
 
 import (
+	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -111,4 +113,60 @@ func (p *Peer) pause(least int) {
 	}
 	p.failures = max(p.failures, least)
 	p.pausedUntil = now.Add(retry.Unsupported.Delay(p.failures, nil))
+}
+
+// Mode says when a sender compresses its connections. The zero value means Auto.
+type Mode string
+
+// The modes.
+const (
+	Auto   Mode = "auto"   // on links that are distant or slow; see [Peer]
+	Never  Mode = "never"  // on no link
+	Always Mode = "always" // on every link whose collector supports it
+)
+
+// ParseMode returns the mode with the given name.
+func ParseMode(name string) (Mode, error) {
+	switch m := Mode(name); m {
+	case Auto, Never, Always:
+		return m, nil
+	}
+	return "", fmt.Errorf("%q is not a compression mode; use auto, never or always", name)
+}
+
+// WithRate returns the mode for a sender that is limited to bytesPerSecond, or unlimited if that is
+// 0. A low limit turns Auto into Always, because it shows that bandwidth is scarce.
+func (m Mode) WithRate(bytesPerSecond int64) Mode {
+	if m != Never && bytesPerSecond > 0 && bytesPerSecond < SlowRate {
+		return Always
+	}
+	return m
+}
+
+// minWait is how long a body must have kept its reader waiting before the link can count as slow.
+// Scheduling delays and a single lost packet take less.
+const minWait = 500 * time.Millisecond
+
+// Meter measures the rate at which a request body arrives. The receiver has to measure it, because
+// a local proxy or tunnel hides the link from the sender's socket. Only the time within Read
+// counts, so the receiver's disk has no effect. A Meter is not safe for concurrent use.
+type Meter struct {
+	Body io.Reader
+
+	bytes  int64
+	waited time.Duration
+}
+
+// Read reads from the body.
+func (m *Meter) Read(p []byte) (int, error) {
+	start := time.Now()
+	n, err := m.Body.Read(p)
+	m.waited += time.Since(start)
+	m.bytes += int64(n)
+	return n, err
+}
+
+// Slow reports whether the body has arrived at less than SlowRate bytes per second.
+func (m *Meter) Slow() bool {
+	return m.waited >= minWait && float64(m.bytes) < SlowRate*m.waited.Seconds()
 }

@@ -1,6 +1,12 @@
 package patch
 
-import "bytes"
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"io"
+	"math/bits"
+)
 
 const (
 	// minMatch is the shortest match that is worth a copy instruction.
@@ -129,4 +135,99 @@ func commonSuffix(a, b []byte) int64 {
 		n++
 	}
 	return int64(n)
+}
+
+const (
+	sampleBytes = 32
+	// maxIndexed is the most samples of a base. With two slots for each, the index takes 16 MiB.
+	maxIndexed = 1 << 20
+)
+
+// index finds samples of the base by their content. It is a hash table in which the first sample keeps a slot.
+type index struct {
+	stride int64 // the distance between samples; a power of two
+	slots  []slot
+}
+
+type slot struct {
+	number uint32 // of the sample, from 1; 0 if the slot is empty
+	check  uint32 // more bits of the hash, which spare most reads of the base
+}
+
+// newIndex reads the base once, and also writes it to hashes.
+func newIndex(base *window, hashes io.Writer) index {
+	x := index{stride: max(sampleBytes, int64(1)<<bits.Len64(uint64(max(0, base.Size-1)/maxIndexed)))}
+	x.slots = make([]slot, 2*(base.Size/x.stride+1))
+	next := int64(0)
+	for at := int64(0); at < base.Size && base.err == nil; at += maxView {
+		p := base.bytes(at, maxView)
+		_, _ = hashes.Write(p) // a hash cannot fail
+		for ; next+sampleBytes <= at+int64(len(p)); next += x.stride {
+			if s, check := x.slotOf(p[next-at:]); s.number == 0 {
+				*s = slot{uint32(next/x.stride) + 1, check}
+			}
+		}
+	}
+	return x
+}
+
+// find returns the slot of a sample that probably equals the start of p, and its offset in the base. The slot is
+// nil if there is none.
+func (x index) find(p []byte) (*slot, int64) {
+	s, check := x.slotOf(p)
+	if s.number == 0 || s.check != check {
+		return nil, 0
+	}
+	return s, int64(s.number-1) * x.stride
+}
+
+func (x index) slotOf(p []byte) (s *slot, check uint32) {
+	const multiplier = 0x9e3779b97f4a7c15 // 2⁶⁴ divided by the golden ratio
+	var h uint64
+	for i := 0; i < sampleBytes; i += 8 {
+		h = (h ^ binary.LittleEndian.Uint64(p[i:])) * multiplier
+		h ^= h >> 32
+	}
+	return &x.slots[(h>>32)*uint64(len(x.slots))>>32], uint32(h)
+}
+
+const (
+	// maxView is the most bytes that a window returns at a time.
+	maxView = 16 << 10
+	// lookBehind is how many earlier bytes a window reads too, because matches are extended backward.
+	lookBehind = 2 << 10
+)
+
+// window reads a file through one buffer. After an error or the end of ctx, the file appears empty.
+type window struct {
+	File
+	canceled func() error
+	buf      []byte
+	start    int64 // of buf in the file
+	err      error
+}
+
+func newWindow(ctx context.Context, f File) *window {
+	return &window{File: f, canceled: ctx.Err, buf: make([]byte, 0, lookBehind+2*maxView)}
+}
+
+// bytes returns n bytes at offset, or fewer at the end of the file. n is at most maxView. The result is valid
+// until the next call.
+func (w *window) bytes(offset, n int64) []byte {
+	if n = min(n, w.Size-offset); n <= 0 || w.err != nil {
+		return nil
+	}
+	if offset < w.start || offset+n > w.start+int64(len(w.buf)) {
+		w.start = max(0, offset-lookBehind)
+		w.buf = w.buf[:min(int64(cap(w.buf)), w.Size-w.start)]
+		w.err = w.canceled()
+		if w.err != nil {
+			return nil
+		}
+		w.err = readAt(w.File, w.buf, w.start)
+		if w.err != nil {
+			return nil
+		}
+	}
+	return w.buf[offset-w.start:][:n]
 }
