@@ -1,9 +1,6 @@
 package httpapi
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // Activity is the response to GET /v1/activity: the node's traffic in the last hour. The node keeps
 // it in memory, so it starts empty after a restart.
@@ -60,9 +57,4 @@ type SenderRate struct {
 	Site      string  `json:"site,omitempty"` // the name that the sender's token was issued for
 	FilesPerS float64 `json:"files_per_s"`
 	BytesPerS float64 `json:"bytes_per_s,omitempty"`
-}
-
-// Activity returns the node's traffic in the last hour. An older node returns ErrNotFound.
-func (c *Client) Activity(ctx context.Context) (Activity, error) {
-	return get[Activity](ctx, c, "/v1/activity")
 }

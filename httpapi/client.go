@@ -3,6 +3,9 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -139,81 +142,6 @@ func (c *Client) Addr() string { return c.base }
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Status returns the node's identity and state.
-func (c *Client) Status(ctx context.Context) (Status, error) {
-	return get[Status](ctx, c, "/v1/status")
-}
-
-// NodeStatus returns the status of the member or site with a name or id, or of the client's own node for "". It returns
-// ErrOutdated if the client's node is of version 0.8.0 or older, which does not forward the request.
-func (c *Client) NodeStatus(ctx context.Context, node string) (Status, error) {
-	status, err := get[Status](ctx, c, pathAt("/v1/status", node))
-	isThatNode := node == "" || status.NodeID == node || strings.EqualFold(status.Name, node)
-	if err == nil && !isThatNode {
-		return Status{}, fmt.Errorf("%w: node %s has responded in place of %s", ErrOutdated, status.Name, node)
-	}
-	return status, err
-}
-
-// Reload makes the node reread its configuration. An invalid configuration changes nothing and
-// returns a *[Problem] that lists the errors. A member keeps a removed network key that is still in use.
-func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
-	return c.ReloadWith(ctx, ReloadRequest{})
-}
-
-// Spools returns the state of the node's outboxes and inboxes.
-func (c *Client) Spools(ctx context.Context) (Spools, error) {
-	return get[Spools](ctx, c, "/v1/spools")
-}
-
-// Clusters returns the node's copy of the table. If wait is 0, it returns immediately. Otherwise it
-// returns when the table's index exceeds index or wait has passed. The node caps wait at [MaxWait]
-// and adds up to a sixteenth as jitter.
-//
-// If the node's index is below the requested one, the node responds after 2 s. Either the node is
-// behind, or the table was rolled back by a recovery or by another network at this address. The
-// caller should keep the newer table and ask another node. Once it has confirmed a rollback, it
-// should accept the older table and continue from that index.
-//
-// Clusters returns ErrBusy if too many requests are already waiting. Ask another node or retry
-// later.
-func (c *Client) Clusters(ctx context.Context, index uint64, wait time.Duration) (Clusters, error) {
-	var out Clusters
-	return out, c.call(ctx, http.MethodGet, clustersPath(index, wait), nil, &out, wait+wait/16)
-}
-
-func clustersPath(index uint64, wait time.Duration) string {
-	if wait <= 0 {
-		return "/v1/clusters"
-	}
-	return fmt.Sprintf("/v1/clusters?index=%d&wait=%s", index, wait)
-}
-
-// Cluster returns the named cluster, or ErrNotFound.
-func (c *Client) Cluster(ctx context.Context, name string) (Cluster, error) {
-	return get[Cluster](ctx, c, "/v1/clusters/"+url.PathEscape(name))
-}
-
-// get fetches one JSON document.
-func get[T any](ctx context.Context, c *Client, path string) (T, error) {
-	var out T
-	err := c.call(ctx, http.MethodGet, path, nil, &out, 0)
-	return out, err
-}
-
-// post requests a bulk change, with the longer timeout bulkTimeout.
-func post[T any](ctx context.Context, c *Client, path string, in any) (T, error) {
-	var out T
-	err := c.call(ctx, http.MethodPost, path, in, &out, bulkTimeout)
-	return out, err
-}
-
-// change sends a request, with the argument "in" as its JSON body unless that is nil, and ignores
-// the body of a successful response.
-func (c *Client) change(ctx context.Context, method, path string, in any) error {
-	return c.call(ctx, method, path, in, nil, 0)
-}
-
 // At returns a client whose requests about queues, pauses and dead letters are forwarded to the named member or site.
 // It shares the connections of c. With an empty name, nothing is forwarded. Version 0.8.0 and older reject a forwarded
 // RetryDead or RemoveDead; use RetryDeadAll and RemoveDeadAll.
@@ -233,4 +161,52 @@ func pathAt(path, node string) string {
 		return path + "&node=" + url.QueryEscape(node)
 	}
 	return path + "?node=" + url.QueryEscape(node)
+}
+
+// NewTokenClient returns a client for a member of an encrypted network, without connecting. addr is a URL such as
+// https://n1:10088, host:port, or a bare host, which implies DefaultPort.
+//
+// token is the output of "bucket-relay token new". ca is the network's certificate in PEM format, as
+// "bucket-relay key ca" prints it. A nil ca selects the system's root certificates, for a member with the setting
+// https.cert. The client sends the token only after it has verified the member's certificate for the host in addr.
+func NewTokenClient(addr, token string, ca []byte) (*Client, error) {
+	token = strings.TrimSpace(token)
+	if token == "" {
+		return nil, errors.New("the token is empty")
+	}
+	var roots *x509.CertPool
+	if ca != nil {
+		roots = x509.NewCertPool()
+		if !roots.AppendCertsFromPEM(ca) {
+			return nil, errors.New("the network's certificate is not in PEM format")
+		}
+	}
+	c, err := NewClientWith(Access{Secure: secureWith(roots), Token: func(string) string { return token }}, addr)
+	if err != nil {
+		return nil, err
+	}
+	if !strings.HasPrefix(c.base, "https://") {
+		return nil, fmt.Errorf("invalid node address %q: a token needs https://host:port", addr)
+	}
+	return c, nil
+}
+
+// secureWith returns an [Access.Secure] that verifies a node by its host name, as a browser does.
+func secureWith(roots *x509.CertPool) func(context.Context, string, Dial) (net.Conn, error) {
+	return func(ctx context.Context, address string, dial Dial) (net.Conn, error) {
+		host, _, err := net.SplitHostPort(address)
+		if err != nil {
+			return nil, err
+		}
+		conn, err := dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		secured := tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: host})
+		if err := secured.HandshakeContext(ctx); err != nil {
+			_ = conn.Close() // the handshake's error says more
+			return nil, err
+		}
+		return secured, nil
+	}
 }

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/dial"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // HistoryPage returns up to limit of the node's own records, starting at the cursor "after". A node
@@ -69,19 +71,41 @@ func incomplete(err error) error {
 	return fmt.Errorf("the node's response is incomplete: %w", err)
 }
 
-// stream sends a request and passes the body of a 200 response to read. Only the response's header has
-// a timeout, because both sides may take any time for the body.
-func (c *Client) stream(ctx context.Context, req clientRequest, read func(io.Reader) error) error {
-	ctx, timer, cancel := dial.WithResponseTimer(ctx, req.wait+2*responseTimeout)
-	defer cancel()
-	resp, err := c.do(ctx, req)
-	timer.Close()
-	if err != nil {
-		return err
+// Trace returns the history of the files with the given name, pattern or id, or the latest events if name is
+// empty. The node queries all other nodes unless local is set. A node of version 0.2.0 returns
+// ErrNotFound.
+func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
+	return c.Search(ctx, TraceQuery{Name: name, Local: local})
+}
+
+// TraceFrom is like Trace, and makes a member query a site although no event mentions it. site is the
+// site's name or node id.
+func (c *Client) TraceFrom(ctx context.Context, name, site string) (Trace, error) {
+	return c.Search(ctx, TraceQuery{Name: name, Site: site})
+}
+
+// Search is the general form of Trace and TraceFrom.
+func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
+	q := url.Values{"name": {query.Name}}
+	if query.Name == "" {
+		q = url.Values{"latest": {"true"}}
 	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return responseProblem(resp)
+	if query.Local {
+		q.Set("local", "true")
 	}
-	return read(resp.Body)
+	if query.Site != "" {
+		q.Set("site", query.Site)
+	}
+	if !query.Before.IsZero() {
+		q.Set("before", query.Before.UTC().Format(time.RFC3339Nano))
+	}
+	found, err := get[Trace](ctx, c, "/v1/trace?"+q.Encode())
+	if _, invalid := spool.ParsePattern(query.Name); invalid == nil && spool.HasWildcards(query.Name) {
+		for i, n := range found.Nodes {
+			if !n.Pattern && n.Error == "" {
+				found.Nodes[i].Error = "runs an older version that does not support patterns, and searched only for this exact name"
+			}
+		}
+	}
+	return found, err
 }

@@ -4,32 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
-	"strconv"
-
-	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// The methods in this file that concern members or change the table need a consensus network. A
-// node of a static network rejects them with ErrStaticNetwork.
-
-// ClusterSpec is the body of PUT /v1/clusters/{name}. An empty field keeps the current value, or
-// selects the default for a new cluster.
-type ClusterSpec struct {
-	Mode          fsm.Mode `json:"mode,omitempty"`
-	Key           string   `json:"key,omitempty"`            // in mode key, the regexp that extracts the routing key
-	FailoverAfter string   `json:"failover_after,omitempty"` // in time.ParseDuration format, or "never"
-}
-
-// Portable returns the spec in a form that nodes of every release accept. Version 0.3.0 and earlier
-// do not know "never", so it is sent as the duration that stands for it.
-func (s ClusterSpec) Portable() ClusterSpec {
-	if s.FailoverAfter == fsm.NeverText {
-		s.FailoverAfter = fsm.FailoverNever.String()
-	}
-	return s
-}
+// The methods that concern members need a consensus network. A node of a static network rejects them
+// with ErrStaticNetwork.
 
 // Members returns the members of the network according to gossip.
 func (c *Client) Members(ctx context.Context) (Members, error) {
@@ -44,120 +25,6 @@ func (c *Client) RemoveMember(ctx context.Context, node string) error {
 // Health returns the health of the network.
 func (c *Client) Health(ctx context.Context) (Health, error) {
 	return get[Health](ctx, c, "/v1/health")
-}
-
-// SetCluster creates or updates a cluster.
-func (c *Client) SetCluster(ctx context.Context, name string, spec ClusterSpec) error {
-	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec.Portable())
-}
-
-// DeleteCluster removes a cluster that has no collectors.
-func (c *Client) DeleteCluster(ctx context.Context, name string) error {
-	return c.change(ctx, http.MethodDelete, "/v1/clusters/"+url.PathEscape(name), nil)
-}
-
-// PutCollector registers a collector. It returns the collector's port and the index of the first
-// table that includes the registration.
-func (c *Client) PutCollector(ctx context.Context, cluster, id string, reg Registration) (Registered, error) {
-	var out Registered
-	return out, c.call(ctx, http.MethodPut, collectorPath(cluster, id), reg, &out, 0)
-}
-
-// DeleteCollector removes a collector from the table. If cluster is empty, it looks the cluster up
-// first.
-func (c *Client) DeleteCollector(ctx context.Context, cluster, id string) error {
-	path, err := c.lookUpCollectorPath(ctx, cluster, id)
-	if err != nil {
-		return err
-	}
-	return c.change(ctx, http.MethodDelete, path, nil)
-}
-
-// Drain stops new files from being assigned to a collector. It looks up the collector's cluster
-// first, and returns ErrNotFound if no cluster has that collector.
-func (c *Client) Drain(ctx context.Context, collector string) error {
-	return c.DrainIn(ctx, "", collector, true)
-}
-
-// Undrain lets a drained collector receive new files again.
-func (c *Client) Undrain(ctx context.Context, collector string) error {
-	return c.DrainIn(ctx, "", collector, false)
-}
-
-// DrainIn starts or ends the drain of a collector. If cluster is empty, it looks the cluster up
-// first.
-func (c *Client) DrainIn(ctx context.Context, cluster, collector string, drain bool) error {
-	path, err := c.lookUpCollectorPath(ctx, cluster, collector)
-	if err != nil {
-		return err
-	}
-	if path += "/drain"; !drain {
-		path += "?undo"
-	}
-	return c.change(ctx, http.MethodPost, path, nil)
-}
-
-// DrainSite starts or ends the drain of the calling site's collectors. node is its id.
-func (c *Client) DrainSite(ctx context.Context, node string, drain bool) error {
-	path := "/v1/sites/" + url.PathEscape(node) + "/drain"
-	if !drain {
-		path += "?undo"
-	}
-	return c.change(ctx, http.MethodPost, path, nil)
-}
-
-func collectorPath(cluster, id string) string {
-	return "/v1/clusters/" + url.PathEscape(cluster) + "/collectors/" + url.PathEscape(id)
-}
-
-// lookUpCollectorPath returns the URL path of a collector. If cluster is empty, it looks the
-// cluster up.
-func (c *Client) lookUpCollectorPath(ctx context.Context, cluster, id string) (string, error) {
-	if cluster != "" {
-		return collectorPath(cluster, id), nil
-	}
-	table, err := c.Clusters(ctx, 0, 0)
-	if err != nil {
-		return "", err
-	}
-	if name, _, listed := table.FindCollector(id); listed {
-		return collectorPath(name, id), nil
-	}
-	return "", fmt.Errorf("collector %q: %w", id, ErrNotFound)
-}
-
-// ClustersConsistent returns a table that includes every change acknowledged before the call. It
-// returns ErrNoLeader or ErrNoQuorum if the network cannot confirm that.
-func (c *Client) ClustersConsistent(ctx context.Context) (Clusters, error) {
-	return get[Clusters](ctx, c, "/v1/clusters?consistent")
-}
-
-// ConsistentIndex returns the index of the table that has every change
-// acknowledged so far.
-func (c *Client) ConsistentIndex(ctx context.Context) (uint64, error) {
-	ctx, cancel := c.withTimeout(ctx, 0)
-	defer cancel()
-	resp, err := c.do(ctx, clientRequest{method: http.MethodHead, path: "/v1/clusters?consistent"})
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode != http.StatusOK {
-		return 0, headProblem(resp)
-	}
-	index, err := strconv.ParseUint(resp.Header.Get(HeaderIndex), 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("HEAD /v1/clusters at %s: %w", c.base, ErrForeign)
-	}
-	return index, nil
-}
-
-// headProblem returns the error for a failed HEAD request, whose response has no problem document.
-func headProblem(resp *http.Response) error {
-	if resp.StatusCode == http.StatusServiceUnavailable {
-		return fmt.Errorf("%w: %s", ErrNoLeader, resp.Status)
-	}
-	return ReadProblem(resp.StatusCode, resp.Header, nil)
 }
 
 // TransferLeadership transfers leadership to the node with the given name or id. If the argument
@@ -197,3 +64,70 @@ func (c *Client) LeaveWith(ctx context.Context, force bool) (warnings []string, 
 	}
 	return resp.Header.Values(HeaderWarning), nil
 }
+
+// Member returns the member with a name or id. A node of version 0.8.0 or older returns ErrMethod.
+func (c *Client) Member(ctx context.Context, node string) (Member, error) {
+	return get[Member](ctx, c, "/v1/members/"+url.PathEscape(node))
+}
+
+// ExchangeGenerations sends a member's notice to another member, and returns the notice of that member.
+func (c *Client) ExchangeGenerations(ctx context.Context, own GenerationNotice) (GenerationNotice, error) {
+	var out GenerationNotice
+	err := c.call(ctx, http.MethodPost, "/v1/internal/generation", own, &out, 0)
+	return out, err
+}
+
+// Rejoin makes a member that has met a newer generation of its network discard its raft log, and join that generation.
+// The member is ready shortly afterwards. Rejoin returns ErrConflict for any other member.
+func (c *Client) Rejoin(ctx context.Context, req RejoinRequest) (Rejoined, error) {
+	return post[Rejoined](ctx, c, "/v1/rejoin", req)
+}
+
+// RecordBackup reports its latest backup to a member. A node of version 0.6.0 or older returns ErrNotFound.
+func (c *Client) RecordBackup(ctx context.Context, b Backup) error {
+	return c.change(ctx, http.MethodPut, "/v1/backup", b)
+}
+
+const (
+	pathSnapshot = "/v1/snapshot"
+	typeSnapshot = "application/octet-stream"
+)
+
+// SaveSnapshot copies the network's state to w and detects truncation. After an error, the caller
+// must discard what was written. Only ctx limits the total duration.
+func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	resp, err := c.do(ctx, clientRequest{method: http.MethodGet, path: pathSnapshot})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return responseProblem(resp)
+	}
+	if err := copyBounded(w, resp.Body, MaxSnapshotBytes); err != nil {
+		return fmt.Errorf("save snapshot from %s: %w", c.base, err)
+	}
+	return nil
+}
+
+// RestoreSnapshot replaces the network's state with the snapshot in r, of at most 256 MiB. It
+// returns ErrWrongNetwork for a snapshot of another network unless force is set, and ErrBadSnapshot
+// for a damaged one. Only ctx limits the total duration.
+func (c *Client) RestoreSnapshot(ctx context.Context, r io.Reader, force bool) error {
+	path := pathSnapshot
+	if force {
+		path += "?force"
+	}
+	resp, err := c.do(ctx, clientRequest{method: http.MethodPut, path: path, body: r, contentType: typeSnapshot})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode/100 != 2 {
+		return responseProblem(resp)
+	}
+	return nil
+}
+
+// MaxSnapshotBytes limits the size of a snapshot. It is enough for a million collectors.
+const MaxSnapshotBytes = 256 << 20

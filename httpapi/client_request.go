@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -220,4 +221,164 @@ func copyBounded(w io.Writer, r io.Reader, limit int64) error {
 		return fmt.Errorf("%w: it exceeds the limit of %d bytes", ErrResponseTooLarge, limit)
 	}
 	return nil
+}
+
+// get fetches one JSON document.
+func get[T any](ctx context.Context, c *Client, path string) (T, error) {
+	var out T
+	err := c.call(ctx, http.MethodGet, path, nil, &out, 0)
+	return out, err
+}
+
+// post requests a bulk change, with the longer timeout bulkTimeout.
+func post[T any](ctx context.Context, c *Client, path string, in any) (T, error) {
+	var out T
+	err := c.call(ctx, http.MethodPost, path, in, &out, bulkTimeout)
+	return out, err
+}
+
+// change sends a request, with the argument "in" as its JSON body unless that is nil, and ignores
+// the body of a successful response.
+func (c *Client) change(ctx context.Context, method, path string, in any) error {
+	return c.call(ctx, method, path, in, nil, 0)
+}
+
+// stream sends a request and passes the body of a 200 response to read. Only the response's header has
+// a timeout, because both sides may take any time for the body.
+func (c *Client) stream(ctx context.Context, req clientRequest, read func(io.Reader) error) error {
+	ctx, timer, cancel := dial.WithResponseTimer(ctx, req.wait+2*responseTimeout)
+	defer cancel()
+	resp, err := c.do(ctx, req)
+	timer.Close()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return responseProblem(resp)
+	}
+	return read(resp.Body)
+}
+
+// postAndFollow reads a response with one state on each line, and returns the last state. wait is as in clientRequest.
+func postAndFollow[Request, State any](
+	ctx context.Context,
+	c *Client,
+	path string,
+	r Request,
+	wait time.Duration,
+	isDone func(State) bool,
+	progress func(State),
+) (state State, err error) {
+	body, err := json.Marshal(r)
+	if err != nil {
+		return state, fmt.Errorf("encode request: %w", err)
+	}
+	req := clientRequest{method: http.MethodPost, path: path, body: bytes.NewReader(body), contentType: "application/json", wait: wait}
+	err = c.stream(ctx, req, func(body io.Reader) error {
+		for dec := json.NewDecoder(body); ; progress(state) {
+			var next State
+			if err := dec.Decode(&next); err != nil {
+				return incomplete(err)
+			}
+			state = next
+			if isDone(state) {
+				return nil
+			}
+		}
+	})
+	return state, err
+}
+
+// ErrNoNode is returned when a [Client] gets no response from its address. The node is not running,
+// or listens on another address.
+var ErrNoNode = errors.New("cannot reach the node")
+
+// ErrResponseTooLarge is returned when a response exceeds a limit, which the error names.
+var ErrResponseTooLarge = errors.New("the response is too large")
+
+// These errors are returned when an untrusted response has JSON that no node writes.
+var (
+	errResponseEncoding = errors.New("the response is not valid UTF-8")
+	errFieldSpelling    = errors.New("the name of a field in the response is not in lower-case ASCII")
+)
+
+// errEmpty500 stands for an empty 500, which the Node.js network server sends for every error,
+// including an unknown path. A Go node always gives a reason.
+var errEmpty500 = fmt.Errorf("%w: status 500 with an empty body", ErrForeign)
+
+// responseProblem reads an error response. If the body is unreadable, the error still has the status.
+func responseProblem(resp *http.Response) error {
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblemBytes))
+	return ReadProblem(resp.StatusCode, resp.Header, body)
+}
+
+// requestError is the error of a request that got no response. Its text has the address once and a
+// short cause. The complete error is available to errors.Is and errors.As.
+type requestError struct {
+	addr        string
+	cause       error
+	unreachable bool // false if the request ended with its context
+}
+
+func (e *requestError) Error() string {
+	if e.unreachable {
+		return fmt.Sprintf("%v at %s (%s)", ErrNoNode, e.addr, shortCause(e.cause))
+	}
+	return fmt.Sprintf("no response from the node at %s (%s)", e.addr, shortCause(e.cause))
+}
+
+func (e *requestError) Is(target error) bool { return e.unreachable && target == ErrNoNode }
+func (e *requestError) Unwrap() error        { return e.cause }
+
+// shortCause describes why a request got no response, for example as "connection refused".
+func shortCause(err error) string {
+	if failed, ok := errors.AsType[*requestError](err); ok {
+		err = failed.cause
+	}
+	return dial.Cause(err)
+}
+
+// nameTimeout limits the request for a node's name on a LAN, so that a busy node delays a change only briefly.
+const nameTimeout = 2 * time.Second
+
+// readingPosts has the paths whose POST changes nothing that outlasts a session.
+var readingPosts = []string{"/v1/wait", "/v1/watch", "/v1/certificate", "/v1/login-links"}
+
+// OnFirstChange makes the client call reached once, when the node first responds to a request for a change. A dry run
+// and a rejection count. The client asks for the node's name before that request, because the change may stop the node;
+// ctx limits that query. The name is empty if the query fails. Call OnFirstChange before the first request.
+func (c *Client) OnFirstChange(ctx context.Context, reached func(name string)) {
+	c.http.Transport = &changeWatcher{
+		Transport: c.http.Transport.(*http.Transport),
+		reached:   reached,
+		name: sync.OnceValue(func() string {
+			ctx, cancel := c.WithLANTimeout(ctx, nameTimeout)
+			defer cancel()
+			status, _ := c.Status(ctx) // the change reports its own failure
+			return status.Name
+		}),
+	}
+}
+
+// changeWatcher is the transport of a client after [Client.OnFirstChange].
+type changeWatcher struct {
+	*http.Transport
+	name    func() string
+	reached func(name string)
+	once    sync.Once
+}
+
+// RoundTrip implements http.RoundTripper.
+func (w *changeWatcher) RoundTrip(req *http.Request) (*http.Response, error) {
+	isRead := req.Method == http.MethodGet || req.Method == http.MethodHead || slices.Contains(readingPosts, req.URL.Path)
+	if isRead {
+		return w.Transport.RoundTrip(req)
+	}
+	name := w.name()
+	resp, err := w.Transport.RoundTrip(req)
+	if err == nil {
+		w.once.Do(func() { w.reached(name) })
+	}
+	return resp, err
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"strings"
 	"time"
 
@@ -78,10 +77,4 @@ type SharedSettings struct {
 	Webhooks int `json:"webhooks,omitempty"`
 	// Expectations has each entry of expect as a value of the flag --expect, by name. Version 0.6.0 and older omit it.
 	Expectations map[string]string `json:"expectations,omitempty"`
-}
-
-// SharedSettings returns the checksums of a member's settings. Only members may call it. A node of an
-// older version returns ErrNotFound.
-func (c *Client) SharedSettings(ctx context.Context) (SharedSettings, error) {
-	return get[SharedSettings](ctx, c, "/v1/internal/settings")
 }

@@ -1,11 +1,13 @@
 package httpapi
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestSpreadsheetCellsStayText(t *testing.T) {
@@ -34,5 +36,38 @@ func TestTruncatedHistoryIsAnError(t *testing.T) {
 	defer c.Close()
 	if _, err := c.History(t.Context(), HistoryFilter{}, func(Delivery) error { return nil }); err == nil || !strings.Contains(err.Error(), "incomplete") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestHistoryForScriptsAndForExcel(t *testing.T) {
+	d := Delivery{
+		Time: time.Date(2026, 7, 1, 12, 0, 0, 1000, time.UTC), Name: "Größe, 東京.csv", Size: 5, Sender: "shop", SenderVerified: true, Token: "12345e10",
+		ClaimedHops: []string{"a", "b"}, Cluster: "c", Collector: "c1", RecordedBy: "n1",
+		Retained: true, Outcome: OutcomeFailed, OutcomeTime: new(time.Date(2026, 7, 1, 12, 0, 3, 0, time.UTC)), OutcomeReason: "exit code 65",
+	}
+	var script, excel strings.Builder
+	for _, w := range []HistoryWriter{NewHistoryCSV(&script), NewHistoryExcel(&excel)} {
+		if err := errors.Join(w.Add(d), w.End(nil)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const columns, cells = ",name,size,sha256,sender,cluster,collector,published_as,id,recorded_by,possible_duplicate", `,"Größe, 東京.csv",5,,shop,c,c1,,,n1,false`
+	if want := "time" + columns + "\n2026-07-01T12:00:00.000001Z" + cells + "\n"; script.String() != want {
+		t.Errorf("got %q, want the bytes of version 0.4.0: %q", script.String(), want)
+	}
+	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops,receiver,outcome,outcome_time_utc,outcome_reason\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b,,failed,2026-07-01 12:00:03,exit code 65\r\n"; excel.String() != want {
+		t.Errorf("got %q, want %q", excel.String(), want)
+	}
+}
+
+func TestCSVEscapesControlCharacters(t *testing.T) {
+	const text = "a\x1b[2J\r\u009b\u202e"
+	var out strings.Builder
+	for _, w := range []*HistoryCSV{NewHistoryCSV(&out), NewHistoryExcel(&out)} {
+		out.Reset()
+		err := w.Add(Delivery{Name: text, Sender: text})
+		if err != nil || strings.Count(out.String(), `a\x1b[2J\x0d\u009b\u202e`) != 2 {
+			t.Errorf("got %q, %v", out.String(), err)
+		}
 	}
 }

@@ -119,3 +119,49 @@ type NetworkNumbers struct {
 	Applied   uint64 // index of the last log entry applied
 	Committed uint64 // index of the last one known to be committed
 }
+
+// GenerationNotice is the body and the response of POST /v1/internal/generation. With it, members that are not connected
+// report to each other to which generation of their network they belong.
+type GenerationNotice struct {
+	NodeID     string `json:"node_id"`
+	Name       string `json:"name"`
+	NetworkID  string `json:"network_id"` // empty until the node has a network
+	Generation uint64 `json:"generation"` // 0 until the first restore, recovery or adoption
+	HasLog     bool   `json:"has_log"`    // the member has a raft log
+	HTTP       string `json:"http"`       // address of the admin API; empty while the member is outside gossip
+	Gossip     string `json:"gossip"`     // likewise
+	// Newer is set if the member has met a newer generation, and waits for its operator.
+	Newer *NewerGeneration `json:"newer,omitempty"`
+}
+
+// NewerGeneration names a member of a newer generation.
+type NewerGeneration struct {
+	Generation uint64 `json:"generation"`
+	Member     string `json:"member"` // name
+	HTTP       string `json:"http"`   // address of its admin API
+}
+
+// RejoinRequest is the body of POST /v1/rejoin.
+type RejoinRequest struct {
+	DryRun bool `json:"dry_run,omitempty"` // only compare the tables
+}
+
+// Rejoined is the response to POST /v1/rejoin.
+type Rejoined struct {
+	Name   string `json:"name"`   // of the member that rejoins
+	Member string `json:"member"` // name of the member whose generation it joins
+	// Revoked names the sites and tokens that this member's table has revoked. The newer generation rejects them too.
+	Revoked []string `json:"revoked"`
+	// Dropped describes everything else that only this member's table has, with the way to repeat it.
+	Dropped []string `json:"dropped"`
+	DryRun  bool     `json:"dry_run,omitempty"`
+}
+
+// Backup describes the content of a backup that was completely written. It has no secret.
+type Backup struct {
+	Saved     time.Time `json:"saved"`
+	NetworkID string    `json:"network_id"`
+	Index     uint64    `json:"index"` // raft index of the last command in its snapshot
+	// Digests has a SHA-256 for each kind of state that a restore would set back, such as tokens.
+	Digests map[string]string `json:"digests"`
+}

@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"context"
-	"net/http"
 	"slices"
 	"time"
 
@@ -107,25 +105,6 @@ type PauseChange struct {
 	For  string `json:"for,omitempty" example:"2h"` // a duration; without it, the pause lasts until resumed
 	By   string `json:"by,omitempty"`               // who requests the pause; the default is the caller's address
 	Why  string `json:"why,omitempty"`              // free text
-}
-
-// Pause is like PauseAll, but returns only the first pause.
-func (c *Client) Pause(ctx context.Context, change PauseChange) (Pause, error) {
-	out, err := c.PauseAll(ctx, change)
-	return out.Pause, err
-}
-
-// PauseAll pauses everything that a name selects, and returns the pauses with their end times. It returns
-// ErrNotFound if nothing has that name.
-func (c *Client) PauseAll(ctx context.Context, change PauseChange) (Paused, error) {
-	var out Paused
-	err := c.call(ctx, http.MethodPost, pathAt("/v1/pause", c.node), change, &out, 0)
-	return out, err
-}
-
-// Resume ends the pauses that a name selects. It returns ErrNotFound if there is none.
-func (c *Client) Resume(ctx context.Context, kind, name string) error {
-	return c.change(ctx, http.MethodPost, pathAt("/v1/resume", c.node), PauseChange{Kind: kind, Name: name})
 }
 
 // PauseNames returns the values of [Pause.Name] that an operator's name selects among the registered collectors and

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"cmp"
-	"context"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -98,13 +97,19 @@ func (p ListedProblem) Sentence() string {
 	return p.Summary() + "; " + p.Remedy
 }
 
-// Problems returns the node's list of problems. A node of version 0.6.0 or older returns ErrNotFound.
-func (c *Client) Problems(ctx context.Context) (ProblemList, error) {
-	return get[ProblemList](ctx, c, "/v1/problems")
+// Notified is the response to GET /v1/internal/notified: what a member knows of one webhook's messages about the network.
+type Notified struct {
+	HasWebhook bool `json:"has_webhook"`
+	// Throttled is set while the member's rate limit delays its next message.
+	Throttled bool `json:"throttled,omitempty"`
+	// Sent has the last event that the webhook has received from any member, by the id of the problem.
+	Sent map[string]SentEvent `json:"sent,omitempty"`
+	// Alarming has the ids of the problems that the member still observes.
+	Alarming []string `json:"alarming,omitempty"`
 }
 
-// ProblemsOfAll returns the problems of all nodes. It takes a few seconds if a member hangs. A node of version 0.8.0 or
-// older returns only the result of [Client.Problems], with empty Nodes. A site returns ErrClientOnly.
-func (c *Client) ProblemsOfAll(ctx context.Context) (ProblemList, error) {
-	return get[ProblemList](ctx, c, "/v1/problems?all")
+// SentEvent is an event that a webhook has received.
+type SentEvent struct {
+	State string `json:"state"`  // equal for two events of which the second would report nothing new
+	AgeMS int64  `json:"age_ms"` // time since it was sent
 }

@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"context"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -126,40 +124,6 @@ func (c QueueChange) Check() error {
 	return nil
 }
 
-// QueuesAt returns a client whose requests about queues are forwarded to the named node, such as a site. It
-// shares the connections of c. With an empty name, nothing is forwarded.
-func (c *Client) QueuesAt(node string) *Client {
-	at := *c
-	at.queuesNode = node
-	return &at
-}
-
-func (c *Client) queuesPath(action string) string { return pathAt("/v1/queues"+action, c.queuesNode) }
-
-// Queues returns the queues of all outboxes of the node. A node of version 0.2.0 returns
-// ErrNotFound.
-func (c *Client) Queues(ctx context.Context) (QueueList, error) {
-	return get[QueueList](ctx, c, c.queuesPath(""))
-}
-
-// SelectQueues returns the queues that a name selects in an outbox. See [Catalog.SelectQueues] and [QueueList.Selected].
-func (c *Client) SelectQueues(ctx context.Context, name, outbox string) (QueueList, error) {
-	q := url.Values{"queue": {name}, "spool": {outbox}}
-	return get[QueueList](ctx, c, c.queuesPath("?"+q.Encode()))
-}
-
-// MoveQueue moves the files of a queue to another queue, or has the routing rules applied to them
-// again. It returns ErrNotFound if there is no such queue.
-func (c *Client) MoveQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
-	return post[QueueChanged](ctx, c, c.queuesPath("/move"), change)
-}
-
-// DropQueue permanently deletes the files of a queue. It returns ErrNotFound if there is no such
-// queue.
-func (c *Client) DropQueue(ctx context.Context, change QueueChange) (QueueChanged, error) {
-	return post[QueueChanged](ctx, c, c.queuesPath("/drop"), change)
-}
-
 // QueueSkip is a request to make the first file of an ordered queue a dead letter, so that the later
 // files are sent without it.
 type QueueSkip struct {
@@ -176,10 +140,4 @@ type QueueSkipped struct {
 	Name   string `json:"name"`
 	ID     string `json:"id"`               // the id of the dead letter
 	Reason string `json:"reason,omitempty"` // the file's last failure
-}
-
-// SkipInQueue makes the first file of an ordered queue a dead letter. It returns ErrNotFound if there
-// is no such queue, and ErrConflict if the queue is not ordered or has another file in front.
-func (c *Client) SkipInQueue(ctx context.Context, skip QueueSkip) (QueueSkipped, error) {
-	return post[QueueSkipped](ctx, c, c.queuesPath("/skip"), skip)
 }

@@ -1,13 +1,8 @@
 package httpapi
 
 import (
-	"bytes"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -77,45 +72,4 @@ func (r Resend) Check() error {
 		return err
 	}
 	return checkPeriod(r.Since, r.Until)
-}
-
-// Resend sends archived files again, or counts them. It calls progress, unless that is nil, with each
-// intermediate state. After an error it returns the last state that it received. A node of version
-// 0.3.0 or older returns ErrNotFound.
-func (c *Client) Resend(ctx context.Context, r Resend, progress func(Resent)) (state Resent, err error) {
-	r.Progress = progress != nil
-	if !r.Progress {
-		return post[Resent](ctx, c, "/v1/resend", r)
-	}
-	return postAndFollow(ctx, c, "/v1/resend", r, bulkTimeout, func(state Resent) bool { return state.Done }, progress)
-}
-
-// postAndFollow reads a response with one state on each line, and returns the last state. wait is as in clientRequest.
-func postAndFollow[Request, State any](
-	ctx context.Context,
-	c *Client,
-	path string,
-	r Request,
-	wait time.Duration,
-	isDone func(State) bool,
-	progress func(State),
-) (state State, err error) {
-	body, err := json.Marshal(r)
-	if err != nil {
-		return state, fmt.Errorf("encode request: %w", err)
-	}
-	req := clientRequest{method: http.MethodPost, path: path, body: bytes.NewReader(body), contentType: "application/json", wait: wait}
-	err = c.stream(ctx, req, func(body io.Reader) error {
-		for dec := json.NewDecoder(body); ; progress(state) {
-			var next State
-			if err := dec.Decode(&next); err != nil {
-				return incomplete(err)
-			}
-			state = next
-			if isDone(state) {
-				return nil
-			}
-		}
-	})
-	return state, err
 }

@@ -1,11 +1,12 @@
 package httpapi
 
 import (
-	"context"
-	"net/http"
-	"net/url"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -141,25 +142,67 @@ func (s Site) NeedsNewToken(now time.Time) bool {
 	return s.TokenExpires != nil && !renews && s.TokenExpires.Sub(now) < TokenWarning
 }
 
-// Sites lists the client nodes of the network. A node of an older version returns ErrNotFound.
-func (c *Client) Sites(ctx context.Context) (SiteList, error) {
-	return get[SiteList](ctx, c, pathSites)
-}
-
-// RemoveSite removes a retired site and its collectors, by name or node id. It returns ErrConflict
-// for a site that is still in contact, unless force is set.
-func (c *Client) RemoveSite(ctx context.Context, site string, force bool) error {
-	path := pathSites + "/" + url.PathEscape(site)
-	if force {
-		path += "?force"
-	}
-	return c.change(ctx, http.MethodDelete, path, nil)
-}
-
 // SilentSince returns the time from which the members know that a silent site has had no contact.
 func (s Site) SilentSince() time.Time {
 	if s.Restored.IsZero() {
 		return s.LastContact
 	}
 	return s.Restored
+}
+
+// ClockText describes a site's wrong clock, as in "its clock is 40 days ahead". It returns "" for a correct clock.
+func (s Site) ClockText() string {
+	const day = 24 * time.Hour
+	offset := time.Duration(s.ClockOffsetS) * time.Second
+	direction := "ahead"
+	if offset < 0 {
+		offset = -offset
+		direction = "behind"
+	}
+	unit, name := time.Minute, "minutes"
+	switch {
+	case offset == 0:
+		return ""
+	case offset >= 2*day:
+		unit = day
+		name = "days"
+	case offset >= 2*time.Hour:
+		unit = time.Hour
+		name = "hours"
+	}
+	return fmt.Sprintf("its clock is %d %s %s", offset.Round(unit)/unit, name, direction)
+}
+
+// ClockRemedy says how to correct the site's clock.
+func (s Site) ClockRemedy() string {
+	if s.Windows {
+		return "correct the clock of the site's machine, for example with `w32tm /resync` as administrator"
+	}
+	return "correct the clock of the site's machine, for example with `timedatectl set-ntp true`"
+}
+
+// AwaitsDevice reports whether a site has a valid invitation besides the token with the given id.
+func AwaitsDevice(table fsm.Table, site, token string) bool {
+	now := time.Now().UnixMilli()
+	return slices.ContainsFunc(table.Grants, func(g fsm.Grant) bool {
+		if g.Token == token || !strings.EqualFold(g.Site, site) {
+			return false
+		}
+		revoked := table.IsRevoked(g.Token)
+		return !revoked && (g.Renews() || g.ExpiresMS > now)
+	})
+}
+
+// LockedOutRemedy returns the next step for a site whose token is revoked or has expired. It does not ask for
+// a second invitation, which would revoke the first.
+func LockedOutRemedy(table fsm.Table, site, token string) message.Text {
+	if AwaitsDevice(table, site, token) {
+		return message.Format("pass the new invitation for %s to %s on its new device", message.Site(site), message.Run("join").With("--start").AsRoot().Mention())
+	}
+	return message.Format("to put the site back in service, run %s", ReplaceCommand(site))
+}
+
+// ReplaceCommand returns the command that invites the next device of a site.
+func ReplaceCommand(site string) message.Command {
+	return message.RunOnMember("invite", message.Site(site)).With("--replace")
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -302,4 +303,27 @@ func (c Clusters) FindCollector(id string) (cluster string, found ClusterCollect
 		}
 	}
 	return "", ClusterCollector{}, false
+}
+
+// AnyCluster stands for the cluster in the path of a collector, if the collector's name or id is enough to select it.
+const AnyCluster = "-"
+
+// NamedCollector is the response to GET /v1/clusters/{name}/collectors/{id}.
+type NamedCollector struct {
+	ClusterCollector
+	Cluster string `json:"cluster"`
+	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
+	CollectorName string `json:"collector_name,omitempty"`
+}
+
+// Label returns the name of the collector as commands print it, or else its id.
+func (c NamedCollector) Label() string { return cmp.Or(ShortName(c.CollectorName), c.ID) }
+
+// Queue returns the name of the queues that hold files for the collector.
+func (c NamedCollector) Queue() string { return QueueName(c.Cluster, c.ID) }
+
+// NamedCollector returns the collector with an id, and reports whether the table has it.
+func (c Clusters) NamedCollector(id string) (NamedCollector, bool) {
+	cluster, one, listed := c.FindCollector(id)
+	return NamedCollector{one, cluster, c.CollectorNames(nil).Name(id)}, listed
 }

@@ -2,8 +2,9 @@ package httpapi
 
 import (
 	"cmp"
-	"context"
-	"net/url"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -173,45 +174,6 @@ func (t Trace) ContinueBefore() (before time.Time) {
 	return before
 }
 
-// Trace returns the history of the files with the given name, pattern or id, or the latest events if name is
-// empty. The node queries all other nodes unless local is set. A node of version 0.2.0 returns
-// ErrNotFound.
-func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
-	return c.Search(ctx, TraceQuery{Name: name, Local: local})
-}
-
-// TraceFrom is like Trace, and makes a member query a site although no event mentions it. site is the
-// site's name or node id.
-func (c *Client) TraceFrom(ctx context.Context, name, site string) (Trace, error) {
-	return c.Search(ctx, TraceQuery{Name: name, Site: site})
-}
-
-// Search is the general form of Trace and TraceFrom.
-func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
-	q := url.Values{"name": {query.Name}}
-	if query.Name == "" {
-		q = url.Values{"latest": {"true"}}
-	}
-	if query.Local {
-		q.Set("local", "true")
-	}
-	if query.Site != "" {
-		q.Set("site", query.Site)
-	}
-	if !query.Before.IsZero() {
-		q.Set("before", query.Before.UTC().Format(time.RFC3339Nano))
-	}
-	found, err := get[Trace](ctx, c, "/v1/trace?"+q.Encode())
-	if _, invalid := spool.ParsePattern(query.Name); invalid == nil && spool.HasWildcards(query.Name) {
-		for i, n := range found.Nodes {
-			if !n.Pattern && n.Error == "" {
-				found.Nodes[i].Error = "runs an older version that does not support patterns, and searched only for this exact name"
-			}
-		}
-	}
-	return found, err
-}
-
 // WorstSiteFirst orders sites for a list that is cut short: by descending severity of their status, then
 // by descending backlog, and then by name.
 func WorstSiteFirst(a, b Site) int {
@@ -222,3 +184,94 @@ func WorstSiteFirst(a, b Site) int {
 // NeedsReadScope is the error or gap that a client node reports for each of its servers if its token does not let
 // it query the other nodes. That is normal for an invited site.
 const NeedsReadScope = "this node's token lacks the scope read"
+
+// TraceSummary says which collectors have a file. It comes from the sender's queues and history, and counts
+// all collectors even if the trace omits some of their steps.
+type TraceSummary struct {
+	Name      string    `json:"name"`
+	ID        string    `json:"id"`
+	Taken     time.Time `json:"taken"`             // when the outbox claimed the file
+	Earlier   bool      `json:"earlier,omitempty"` // the trace also has earlier files with that name
+	Delivered int       `json:"delivered"`         // collectors that have acknowledged the file
+	// Missing lists the other collectors, sorted by name.
+	Missing []Recipient `json:"missing,omitempty"`
+	// Processed counts the collectors in Delivered whose consumers are known to have finished with the file.
+	Processed int `json:"processed,omitempty"`
+	// Unprocessed lists the other collectors in Delivered that have `acknowledge: processed`, sorted by name.
+	Unprocessed []Recipient `json:"unprocessed,omitempty"`
+	// Partial reports that collectors may be uncounted, because the sender's history does not cover the
+	// whole time since Taken or the search did not finish.
+	Partial bool `json:"partial,omitempty"`
+}
+
+// Recipient is a collector that lacks a file, or whose consumer has not processed it.
+type Recipient struct {
+	Queue string `json:"queue"`
+	// Name is the collector's node. It is the collector's name if the file goes to several clusters or twice
+	// to that node, and the queue if the node's name is unknown. It is "any inbox of CLUSTER" until an inbox is chosen.
+	Name string `json:"name,omitempty"`
+	// Step is waiting, set-aside, removed or vanished in Missing, and retained, failed or discarded in Unprocessed.
+	Step   string `json:"step"`
+	Reason string `json:"reason,omitempty"` // why the file has failed or waits, such as "exit code 65" or "revoked"
+	// SilentSince is the last contact of a silent site.
+	SilentSince *time.Time `json:"silent_since,omitempty"`
+}
+
+// Total returns the number of collectors that the file is addressed to.
+func (s TraceSummary) Total() int { return s.Delivered + len(s.Missing) }
+
+// Text returns a sentence such as "delivered to 3 of 5; waiting for shop-2 (silent for 3 h) and shop-5".
+// Each of its lists names at most limit collectors.
+func (s TraceSummary) Text(now time.Time, limit int) string {
+	text := fmt.Sprintf("delivered to %d of %d", s.Delivered, s.Total())
+	if s.Processed > 0 {
+		text += fmt.Sprintf("; processed at %d", s.Processed)
+	}
+	for _, group := range []struct{ step, phrase string }{
+		{StepWaiting, "waiting for"}, {StepSetAside, "a dead letter for"}, {StepRemoved, "dropped for"}, {StepVanished, "lost for"},
+		{StepFailed, "failed at"}, {StepDiscarded, "discarded at"}, {StepRetained, "not yet processed at"},
+	} {
+		var names []string
+		for _, r := range slices.Concat(s.Missing, s.Unprocessed) {
+			if r.Step == group.step {
+				names = append(names, r.text(now))
+			}
+		}
+		if len(names) > limit {
+			names = append(names[:limit], fmt.Sprintf("%d more", len(names)-limit))
+		}
+		if last := len(names) - 1; last > 0 {
+			text += "; " + group.phrase + " " + strings.Join(names[:last], ", ") + " and " + names[last]
+		} else if last == 0 {
+			text += "; " + group.phrase + " " + names[0]
+		}
+	}
+	if s.Partial {
+		text += "; the sender's records are incomplete, so there may be more inboxes"
+	}
+	return text
+}
+
+func (r Recipient) text(now time.Time) string {
+	name := cmp.Or(r.Name, r.Queue)
+	if r.Reason != "" {
+		return name + " (" + r.Reason + ")"
+	}
+	if r.SilentSince == nil {
+		return name
+	}
+	silence := max(0, now.Sub(*r.SilentSince))
+	unit, symbol := time.Second, "s"
+	switch {
+	case silence >= 48*time.Hour:
+		unit = 24 * time.Hour
+		symbol = "d"
+	case silence >= time.Hour:
+		unit = time.Hour
+		symbol = "h"
+	case silence >= time.Minute:
+		unit = time.Minute
+		symbol = "min"
+	}
+	return fmt.Sprintf("%s (silent for %d %s)", name, int64(silence/unit), symbol)
+}

@@ -1,11 +1,6 @@
 package httpapi
 
-import (
-	"context"
-	"net/url"
-
-	"github.com/bucket-relay/bucket-relay/fsm"
-)
+import "github.com/bucket-relay/bucket-relay/fsm"
 
 // SiteRevocation is the body of POST /v1/sites/revoke.
 type SiteRevocation struct {
@@ -71,29 +66,10 @@ type ReplacedSite struct {
 	DryRun  bool         `json:"dry_run,omitempty"`
 }
 
-// RevokeSites revokes all tokens of the matching sites. It returns ErrNotFound if a name or pattern matches
-// no site, and ErrConflict if a site shares its token with a site that does not match. Both errors mean
-// that nothing was changed.
-func (c *Client) RevokeSites(ctx context.Context, r SiteRevocation) (RevokedSites, error) {
-	return post[RevokedSites](ctx, c, pathSites+"/revoke", r)
-}
-
-// ReplaceSite creates the token for a site's new device, and revokes all other tokens of the site. The device
-// takes over the site's collectors when it starts. It returns ErrNotFound for an unknown site.
-func (c *Client) ReplaceSite(ctx context.Context, site string, r SiteReplacement) (ReplacedSite, error) {
-	return post[ReplacedSite](ctx, c, pathSites+"/"+url.PathEscape(site)+"/replace", r)
-}
-
 // FirstDevice is the response to GET /v1/sites/{site}/first.
 type FirstDevice struct {
 	// First reports that the members know of no other machine that has run under the name of the caller's site.
 	First bool `json:"first"`
-}
-
-// FirstDevice asks whether the calling site has had only the device with this node id. A member of an older version
-// returns ErrNotFound.
-func (c *Client) FirstDevice(ctx context.Context, node string) (FirstDevice, error) {
-	return get[FirstDevice](ctx, c, "/v1/sites/"+url.PathEscape(node)+"/first")
 }
 
 // Inheritance is the response to GET /v1/clusters/{name}/inheritance.
@@ -103,8 +79,55 @@ type Inheritance struct {
 	Collectors []fsm.CollectorID `json:"collectors"`
 }
 
-// Inheritance returns the collectors of a cluster that the calling site may take over. A member of an older
-// version returns ErrNotFound.
-func (c *Client) Inheritance(ctx context.Context, cluster string) (Inheritance, error) {
-	return get[Inheritance](ctx, c, "/v1/clusters/"+url.PathEscape(cluster)+"/inheritance")
+// SiteAdoption is the body of POST /v1/sites/adopt.
+type SiteAdoption struct {
+	// Network is the id of the network to continue. Without it, the member uses the id that the sites state.
+	Network string `json:"network,omitempty"`
+	// Revoke has the site names or the ids of the tokens that are recorded as revoked.
+	Revoke []string `json:"revoke,omitempty"`
+	// Force changes the network id although other sites use the current id. Those sites then reject the member.
+	Force  bool `json:"force,omitempty"`
+	DryRun bool `json:"dry_run,omitempty"` // describe the effect without changing anything
+	// FormOnly makes a member that waits for its network form one and adopt nothing, so that a snapshot can be restored first.
+	FormOnly bool `json:"form_only,omitempty"`
 }
+
+// AdoptedSites is the response to POST /v1/sites/adopt.
+type AdoptedSites struct {
+	Network  string        `json:"network"`            // the network id after the request; empty in a dry run if it would be new
+	Replaces string        `json:"replaces,omitempty"` // the network id before the request, if it differs
+	Sites    []AdoptedSite `json:"sites"`              // sorted by name
+	DryRun   bool          `json:"dry_run,omitempty"`
+	// Forms is set if the member has waited for its network, so that the request forms one.
+	Forms bool `json:"forms,omitempty"`
+	// Paused has the names of the outboxes that the request has paused. Resume them when the table lists every collector.
+	Paused []string `json:"paused,omitempty"`
+	// Rights has the sites whose tokens prove changes that the network has lost, sorted by name.
+	Rights []AdoptedRights `json:"rights,omitempty"`
+}
+
+// AdoptedRights is a site whose rights were taken from its token, or would be in a dry run.
+type AdoptedRights struct {
+	Name    string     `json:"name"`
+	Token   string     `json:"token"`   // id of its token
+	Address string     `json:"address"` // IP address of its last poll
+	Before  SiteRights `json:"before"`
+	After   SiteRights `json:"after"`
+}
+
+// AdoptedSite is a site that was adopted, or would be in a dry run.
+type AdoptedSite struct {
+	Name    string   `json:"name"`  // from its token; "token ID" if the token names no site
+	Token   string   `json:"token"` // id of its token
+	Scopes  []string `json:"scopes"`
+	Address string   `json:"address"`           // IP address of its last poll
+	Revoked bool     `json:"revoked,omitempty"` // the request revokes its token
+	// Supersedes has the ids of the site's earlier tokens that no device uses. The request revokes them.
+	Supersedes []string `json:"supersedes,omitempty"`
+	// Rivals has the ids of the site's earlier tokens that a device still uses. They stay valid.
+	Rivals []string `json:"rivals,omitempty"`
+}
+
+// ScopeUnknown stands for the scopes of an adopted site's earlier tokens. It permits nothing. Among the withdrawn
+// scopes of a grant, it makes nodes limit all tokens of the site to the grant.
+const ScopeUnknown = "unknown"

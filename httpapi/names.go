@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // CollectorNames translates between the ids of collectors and the names that operators read and type.
@@ -303,3 +305,9 @@ func (c Clusters) NodeNames() map[string]string {
 	}
 	return nodes
 }
+
+// ShortName returns a result of [CollectorName] as commands and the page show it. See [message.ShortName].
+func ShortName(name string) string { return message.ShortName(name) }
+
+// CompareNames compares names in natural order, so that n2 sorts before n10.
+func CompareNames(a, b string) int { return spool.CompareNames(a, b) }

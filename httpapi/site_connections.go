@@ -1,12 +1,14 @@
 package httpapi
 
 import (
-	"context"
-	"net/http"
+	"errors"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -148,17 +150,37 @@ func ChooseSiteServers(members []Member, name string) []string {
 	return slices.Compact(ChooseServers(members, name, SiteServers))
 }
 
-// MemberName tests whether the node accepts a site of the given network, and returns the node's name. The name is empty
-// if the node has version 0.5.0 or earlier.
-func (c *Client) MemberName(ctx context.Context, site, networkID string) (string, error) {
-	resp, err := c.exchange(ctx, clientRequest{method: http.MethodHead, path: Watch{Site: site, Network: networkID}.path()})
-	if err != nil {
-		return "", err
-	}
-	return resp.Header.Get(HeaderMember), nil
+// ErrUnreachable is returned when a gateway cannot connect to a collector. Nothing was sent.
+var ErrUnreachable = errors.New("the gateway cannot reach the collector")
+
+// Tunnels is the response to GET /v1/tunnels: the sites that have a tunnel to one member.
+type Tunnels struct {
+	Version string `json:"version"` // changes with the list
+	// Sites holds the sorted node ids. It is omitted if the request named the current version.
+	Sites []string `json:"sites,omitempty"`
 }
 
-// ShareAddresses sends records of site_addresses to another member. Only members may call it.
-func (c *Client) ShareAddresses(ctx context.Context, records []AddressRecord) error {
-	return c.change(ctx, http.MethodPost, pathShareSites, SiteRecords{Sites: []SiteRecord{}, Addresses: records})
+// Parked is the response to GET /v1/tunnels/{node}.
+type Parked struct {
+	Connections int `json:"connections"` // that the site has opened to the member, and that no caller has used
+}
+
+// Reach is the response to GET /v1/reach/{address}.
+type Reach struct {
+	Reachable bool `json:"reachable"` // the member has connected to the collector
+}
+
+// TunnelStatus is the state of a site's tunnel to one of its servers.
+type TunnelStatus struct {
+	Server    string `json:"server"` // URL
+	Connected bool   `json:"connected"`
+	Error     string `json:"error,omitempty"` // why the tunnel is not open
+}
+
+// Where returns the collector's host:port for display, or "tunnel" for a collector without a port.
+func (m ClusterCollector) Where() string {
+	if _, tunneled := fsm.TunnelNode(m.Address); tunneled {
+		return "tunnel"
+	}
+	return net.JoinHostPort(m.Address, strconv.Itoa(m.Port))
 }

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,5 +67,18 @@ func TestSummaryText(t *testing.T) {
 	s.Missing = append(s.Missing, Recipient{Name: "shop-6", Step: StepWaiting}, Recipient{Queue: "prices@old", Step: StepSetAside})
 	if got, want := s.Text(now, 1), "delivered to 3 of 7; waiting for shop-2 (silent for 3 h) and 2 more; a dead letter for prices@old"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestCompareNamesUsesNaturalOrder(t *testing.T) {
+	t.Parallel()
+	want := []string{"", "007", "7", "10", "99999999999999999999998", "99999999999999999999999", "a", "n", "n1", "n01b", "n1b", "n2", "n2-9", "n2-10", "n10", "n10a", "na", "ü2", "ü10"}
+	got := slices.Clone(want)
+	for range 20 {
+		rand.Shuffle(len(got), func(i, j int) { got[i], got[j] = got[j], got[i] })
+		slices.SortFunc(got, CompareNames)
+		if !slices.Equal(got, want) {
+			t.Fatalf("got  %q\nwant %q", got, want)
+		}
 	}
 }

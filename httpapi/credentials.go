@@ -1,12 +1,92 @@
 package httpapi
 
 import (
-	"context"
-	"net/http"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
+
+// TokenRequest is the body of POST /v1/tokens.
+type TokenRequest struct {
+	Scopes []string `json:"scopes"`               // read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster
+	Valid  string   `json:"valid" example:"720h"` // the token's lifetime
+	// Site is the name under which a client node with this token appears. It is optional, and excludes
+	// the scope admin.
+	Site string `json:"site,omitempty"`
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs Site.
+	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
+
+	// The following fields need Site. They have no effect while a member is too old to record the rights of sites.
+
+	// Renew lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.
+	Renew bool `json:"renew,omitempty"`
+	// Options maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.
+	Options        map[string][]string `json:"options,omitempty"`
+	Subdirectories bool                `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
+
+	// Servers has the https URLs in an invitation for workers. The members warn when too few of them are left.
+	Servers []string `json:"servers,omitempty"`
+}
+
+// Token is the record of a token.
+type Token struct {
+	ID      string    `json:"id"`
+	Scopes  []string  `json:"scopes"`
+	Made    time.Time `json:"made"`
+	Expires time.Time `json:"expires"`
+	By      string    `json:"by,omitempty"` // the creator: a node, or the id of another token
+	Revoked bool      `json:"revoked,omitempty"`
+	// Site is the name in the token. It is omitted if the network has no record of that site's rights.
+	Site string `json:"site,omitempty"`
+	// Renews is set if the site fetches new tokens with this id. Expires is then the latest expiry that any of them can have.
+	Renews bool `json:"renews,omitempty"`
+	// Collectors are the sorted ids of the collectors registered with this token. After the token
+	// expires or is revoked, they get no files but stay in the table, so that their queued files
+	// are not lost.
+	Collectors []string `json:"collectors,omitempty"`
+	// Text is the secret that the holder presents. Only the response that creates the token has it.
+	Text string `json:"token,omitempty"`
+}
+
+// TokenList is the response to GET /v1/tokens.
+type TokenList struct {
+	Tokens []Token `json:"tokens"` // sorted by id; omits tokens that expired long ago
+}
+
+const (
+	pathTokens   = "/v1/tokens"
+	pathPutToken = "/v1/internal/tokens"
+	pathCA       = "/v1/ca"
+	maxCA        = 1 << 20 // bytes; about 600 per network key
+)
+
+// CertificateRequest is the body of POST /v1/certificate.
+type CertificateRequest struct {
+	Key []byte `json:"key"` // the public half of a client node's key pair
+	// NewKey asks for a token of the newest network key. A site sets it only while its table has an approval, because
+	// members of version 0.5.0 or earlier reject the field.
+	NewKey bool `json:"new_key,omitempty"`
+}
+
+const (
+	// PathLogin is the path of a login link. The link's fragment is [LoginLink.Code].
+	PathLogin = "/login"
+	// SessionScheme precedes the secret of a page's session in the Authorization header.
+	SessionScheme = "Session "
+	// LocalScheme precedes [Access.LocalToken] in the Authorization header. Nodes other than sites ignore it.
+	LocalScheme = "Local "
+)
+
+// LoginLink is the response to POST /v1/login-links.
+type LoginLink struct {
+	// Code starts one session of the web page at https://NODE/login#CODE. It is absent if the request had
+	// no token, because such a caller can open the page without logging in.
+	Code   string  `json:"code,omitempty"`
+	ValidS float64 `json:"valid_s,omitempty"` // how long the code can be used
+	// Address is the host:port at which other machines reach the node. It is absent if the node listens
+	// only on loopback or advertises no address.
+	Address string `json:"address,omitempty"`
+}
 
 // KeyDependents lists the sites and tokens that depend on a network key. As the response to GET /v1/keys/dependents, it
 // covers all network keys but the member's newest. It omits revoked and expired tokens, and their sites.
@@ -61,12 +141,6 @@ type DependentToken struct {
 	Key    string   `json:"key,omitempty"`  // id of the network key; omitted if it is unknown
 }
 
-// KeyDependents lists the sites and tokens that do not use the member's newest network key. A member of version 0.5.0
-// or earlier returns ErrNotFound.
-func (c *Client) KeyDependents(ctx context.Context) (KeyDependents, error) {
-	return get[KeyDependents](ctx, c, "/v1/keys/dependents")
-}
-
 // KeyCarry is the body of POST /v1/keys/carry.
 type KeyCarry struct {
 	// Before is a time at which the old network key was still secret. Only devices that were recorded earlier are approved.
@@ -83,21 +157,9 @@ type KeyCarried struct {
 	DryRun   bool            `json:"dry_run,omitempty"`
 }
 
-// CarrySites approves devices for the newest network key. It returns ErrConflict unless all members have that
-// network key, ErrForbidden unless it has signed the caller's token, and ErrOutdated while a member is too old.
-func (c *Client) CarrySites(ctx context.Context, req KeyCarry) (KeyCarried, error) {
-	var out KeyCarried
-	return out, c.call(ctx, http.MethodPost, "/v1/keys/carry", req, &out, 0)
-}
-
 // ApprovalList is the body of POST /v1/internal/approvals.
 type ApprovalList struct {
 	Grants []fsm.GrantApprovals `json:"grants"`
-}
-
-// PutApprovals stores the approvals of devices in the network. Only members may call it.
-func (c *Client) PutApprovals(ctx context.Context, grants []fsm.GrantApprovals) error {
-	return c.change(ctx, http.MethodPost, "/v1/internal/approvals", ApprovalList{grants})
 }
 
 // ReloadRequest is the optional body of POST /v1/reload. By default, a member keeps a removed network key that a member,
@@ -107,12 +169,6 @@ type ReloadRequest struct {
 	AvoidLockout bool `json:"avoid_lockout,omitempty"`
 	// AllowLockout removes such a network key, unless AvoidLockout is set. It is the default of version 0.6.0 and older.
 	AllowLockout bool `json:"allow_lockout,omitempty"`
-}
-
-// ReloadWith is like [Client.Reload], with options. A node of version 0.5.0 or earlier ignores them.
-func (c *Client) ReloadWith(ctx context.Context, req ReloadRequest) (Reloaded, error) {
-	var out Reloaded
-	return out, c.call(ctx, http.MethodPost, "/v1/reload", req, &out, 0)
 }
 
 // NeedsNetworkKey reports whether a member must have a new network key before the old one is removed. A voter or
