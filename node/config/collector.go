@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -92,6 +95,18 @@ func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender
 
 // KeepsFiles reports whether the readers of the inbox usually leave its files in place.
 func (c Collector) KeepsFiles() bool { return c.OnConflict == "replace" || c.Results }
+
+// HasOption reports whether the collector's settings amount to an inbox option.
+func (c Collector) HasOption(name string) bool { return slices.Contains(c.options(), name) }
+
+// ListedCollectors returns the entries of the file's list collectors, in order. They include the inboxes that
+// are closed for lack of a right.
+func (c Config) ListedCollectors() []Collector {
+	if c.source.listed != nil {
+		return slices.Clone(c.source.listed)
+	}
+	return slices.DeleteFunc(slices.Clone(c.Collectors), func(col Collector) bool { return col.Managed })
+}
 
 func defaultCollector() Collector {
 	return Collector{OnConflict: "suffix", Acknowledge: AcknowledgePublished, FileMode: 0o640}
@@ -282,4 +297,142 @@ func groupExists(name string) bool {
 	}
 	_, err := userdb.LookupGroup(name)
 	return err == nil
+}
+
+// againstResults says why an option contradicts results.
+var againstResults = map[string]string{
+	OptionBySender:  "the runs of one job come from different workers",
+	OptionProcessed: "a result that is replaced before it is read would count as processed",
+	OptionWorker:    "a result that is replaced before it is read would count as processed",
+	OptionTree:      "a worker must not create hidden or executable files",
+	"numbered":      "results keep their names",
+}
+
+// withResults returns the collector with the setting that Results implies, unless its entry states that setting.
+func (c Collector) withResults(isGiven func(setting string) bool) Collector {
+	if c.Results && !isGiven("subdirectories") {
+		c.Subdirectories = true
+	}
+	return c
+}
+
+// checkResults rejects the settings of a collector that contradict `results`.
+func checkResults(k checker, col Collector) {
+	reject := func(isSet bool, setting, text, option string) {
+		if isSet {
+			k.contradiction(setting, OptionResults, "remove one of the two settings", "%s contradicts results: %s", text, againstResults[option])
+		}
+	}
+	if !col.Subdirectories {
+		k.problem("subdirectories", "remove subdirectories", "subdirectories: false contradicts results, which includes them")
+	}
+	setting, text := col.retainSetting()
+	reject(col.Acknowledge == AcknowledgeProcessed, setting, text, OptionProcessed)
+	reject(col.BySender, "by_sender", "by_sender", OptionBySender)
+	reject(col.Tree, OptionTree, OptionTree, OptionTree)
+	reject(col.Numbered, "numbered", "numbered", "numbered")
+}
+
+// warnOfOwnResults warns of each inbox whose files a copied directory sends on. That is intended on a node that forwards
+// files, and the configuration does not say whether a cluster is a pool.
+func (c Config) warnOfOwnResults(k checker, u Uploader) {
+	if u.Copy == "" || c.source.probes.isHung(u.Copy) {
+		return
+	}
+	selection := u.Selection()
+	selection.Match = nil // it may match some results
+	for _, col := range c.Collectors {
+		below, err := filepath.Rel(Resolve(u.Copy), Resolve(col.Spool))
+		below = filepath.ToSlash(below)
+		if err != nil || !filepath.IsLocal(below) || (below != "." && !selection.Reaches(below+"/a")) {
+			continue
+		}
+		remedy := "use a directory outside it for the inbox, or select only the originals with the option match"
+		switch {
+		case len(u.Match) > 0:
+			remedy = "check that " + quote(strings.Join(u.Match, " ")) + " matches no result"
+		case below != ".":
+			remedy = "use a directory outside it for the inbox, or add the option " + message.ShellWord("exclude=/"+below+"/") + " to --copy"
+		}
+		k.problem("copy", remedy, "the copied directory %s includes the inbox %s; if workers send their results there, each result becomes a new job",
+			u.Copy, col.Spool)
+	}
+}
+
+// withWorker returns the collector with the setting that Worker implies, unless its entry states that setting.
+func (c Collector) withWorker(isGiven func(setting string) bool) Collector {
+	if c.Worker && !isGiven("acknowledge") {
+		c.Acknowledge = AcknowledgeProcessed
+	}
+	return c
+}
+
+// retainSetting returns the name of the setting that makes senders retain files, and its spelling in a message.
+func (c Collector) retainSetting() (name, text string) {
+	if c.Worker {
+		return OptionWorker, OptionWorker
+	}
+	return "acknowledge", "acknowledge: processed"
+}
+
+// RetainOption returns the option among names that makes senders retain files, or "".
+func RetainOption(names []string) string {
+	for _, option := range []string{OptionWorker, OptionProcessed} {
+		if slices.Contains(names, option) {
+			return option
+		}
+	}
+	return ""
+}
+
+// withoutImplied returns the names of an inbox's options, except for an option that another one implies.
+func withoutImplied(names []string) []string {
+	if !slices.Contains(names, OptionWorker) {
+		return names
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == OptionProcessed })
+}
+
+// CheckTurnedOff rejects a change that turns an option off although one of the remaining options implies it.
+func CheckTurnedOff(options, off OptionsByCluster) error {
+	for _, cluster := range WorkerClusters(options.Edited(nil, off)) {
+		if slices.Contains(off[cluster], OptionProcessed) {
+			return fmt.Errorf("no-processed contradicts the option worker of the inbox for %.100s; to turn both off, use no-worker,no-processed", cluster)
+		}
+	}
+	return nil
+}
+
+// WorkerClusters returns the sorted clusters whose inboxes have the option worker.
+func WorkerClusters(options OptionsByCluster) []string {
+	return slices.DeleteFunc(options.Clusters(), func(cluster string) bool { return !slices.Contains(options[cluster], OptionWorker) })
+}
+
+// CheckWorkerMode rejects a worker in a cluster whose files never move. mode is empty if the cluster does not exist.
+func CheckWorkerMode(cluster string, mode fsm.Mode) error {
+	if mode == "" || mode == fsm.ModeOne {
+		return nil
+	}
+	set := message.RunOnMember("clusters set", message.Cluster(fsm.ClusterName(cluster))).With("--mode", message.Word(string(fsm.ModeOne)))
+	return message.Errorf("the option worker needs the mode one, but the cluster %s has the mode %s; run %s, or use the option processed instead", cluster, mode, set)
+}
+
+// CheckWorkerModes calls [CheckWorkerMode] for each worker among the options.
+func CheckWorkerModes(options OptionsByCluster, table fsm.Table) error {
+	for _, cluster := range WorkerClusters(options) {
+		if err := CheckWorkerMode(cluster, table.Clusters[fsm.ClusterName(cluster)].Mode); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// completeModes gives the mode one to each entry of clusters that has a worker and states no mode.
+func (c *Config) completeModes() {
+	for i, cluster := range c.Clusters {
+		hasWorker := slices.ContainsFunc(c.Collectors, func(col Collector) bool { return col.Worker && col.Cluster == cluster.Name })
+		if hasWorker && !c.source.positions.given("clusters."+string(cluster.Name)+".mode") {
+			c.Clusters[i].Mode = fsm.ModeOne
+		}
+	}
 }

@@ -7,11 +7,16 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/goccy/go-yaml/ast"
+
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -205,6 +210,22 @@ func (c Config) OpenedDirs() map[string]bool {
 	return known
 }
 
+// HasOpened reports whether the node has ever opened a directory.
+func (c Config) HasOpened(dir string) bool { return c.OpenedDirs()[dir] }
+
+// WritableDirs returns the directories in or below which the node writes, sorted.
+func (c Config) WritableDirs() []string {
+	dirs := append(c.Managed.Parents(), c.DataDir, c.Managed.Archive)
+	for _, u := range c.ListedUploaders() {
+		dirs = append(dirs, u.ListedSpool(), u.ListedArchive())
+	}
+	for _, col := range c.ListedCollectors() {
+		dirs = append(dirs, col.Spool)
+	}
+	slices.Sort(dirs)
+	return slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return dir == "" })
+}
+
 // checkExists rejects a path that is not a directory. known says that the node has opened the
 // directory before. Such a directory may be missing without an error: its file system may not be
 // mounted yet, and the node waits for it.
@@ -282,4 +303,180 @@ func Resolve(path string) string {
 		return path
 	}
 	return filepath.Join(Resolve(parent), filepath.Base(path))
+}
+
+// StateDirs returns the names of the node's own subdirectories of data_dir. Package datadir describes them.
+func StateDirs() []string { return []string{"raft", "history", "previous", CopiesDir} }
+
+// OwnPaths lists the files and directories that the node must neither send nor publish into. The service's configuration
+// directory counts as a whole, because it also has the credentials of each, fetch and work.
+func (c Config) OwnPaths() disk.OwnPaths {
+	paths := disk.OwnPaths{Home: disk.OwnDir{Path: c.DataDir, Subdirs: StateDirs()}}
+	serviceDir := filepath.Dir(service.Paths().ConfigFile)
+	for _, file := range c.Files() {
+		file = absolute("", file)
+		paths.Files = append(paths.Files, file)
+		if SamePath(filepath.Dir(file), serviceDir) {
+			paths.Config = disk.OwnDir{Path: serviceDir, Subdirs: append(service.Connectors(), service.Worker)}
+		}
+	}
+	return paths
+}
+
+// checkOwnFiles rejects the directories that would endanger the node's files. A copied directory only leaves them out.
+func (c Config) checkOwnFiles(ps *Problems, dirs []Directory) {
+	c.checkExcludeFilePlaces(ps, dirs)
+	for _, file := range c.Files() {
+		holders := holdersOf(absolute("", file))
+		for _, u := range dirs {
+			problem, remedy := c.endangers(u, file, holders)
+			if problem == "" {
+				continue
+			}
+			ps.add(u.At, remedy, "%s is in %s", file, problem)
+			if !u.asWritten().contains(lexical(filepath.Dir(absolute("", file)))) { // a link or a mount is the cause
+				ps.markFaults(len(*ps)-1, u.Path)
+			}
+		}
+	}
+}
+
+// endangers describes a directory that would endanger one of the node's files. It returns "" for any other directory.
+func (c Config) endangers(u Directory, file string, holders []Directory) (problem, remedy string) {
+	if u.Role == roleOutbox && (file == c.File || file == c.Network.Static) {
+		if u.contains(locate(Resolve(filepath.Dir(absolute("", file))))) {
+			return "the outbox and would be sent like any other file", "move the file out of the outbox"
+		}
+	}
+	isTreeInbox := slices.ContainsFunc(c.Collectors, func(col Collector) bool { return col.Tree && col.Spool == u.Path })
+	switch {
+	case isTreeInbox && slices.ContainsFunc(holders, u.contains):
+		return "an inbox with tree, so a sender could replace it", "move the file out of that directory"
+	case u.keep != 0 && u.contains(holders[0]): // keep deletes no link
+		return "the archive, and keep would delete it", "use a dedicated directory for the archive"
+	}
+	return "", ""
+}
+
+// holdersOf returns the directory of a file, followed by the directory of each symbolic link on the way to the file.
+func holdersOf(file string) (holders []Directory) {
+	for _, entry := range append([]string{Resolve(file)}, safepath.Links(file)...) {
+		holders = append(holders, locate(filepath.Dir(entry)))
+	}
+	return holders
+}
+
+// homeNames stand for the home directory at the start of a path.
+var homeNames = []string{"~", "$HOME", "${HOME}"}
+
+// shellSyntax matches the parts of a path that a shell would expand.
+var shellSyntax = regexp.MustCompile(`^~|\$[A-Za-z_{]`)
+
+const remedyPath = "use the full path; only a leading ~ or $HOME is expanded"
+
+// absolute makes a configured path absolute. A relative path is resolved against base, the
+// directory of the configuration file, so that its meaning does not depend on the working
+// directory.
+func absolute(base, path string) string {
+	if path == "" {
+		return ""
+	}
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(base, path)
+	}
+	abs, err := filepath.Abs(path)
+	if err != nil { // the working directory is gone; checkDirectories reports that
+		return filepath.Clean(path)
+	}
+	return abs
+}
+
+// path is like absolute, but expands a leading ~ or $HOME to the home directory. Any other shell
+// syntax is an error, because the literal path is unlikely to be intended. A path that exists as
+// written is used literally, because version 0.2.0 expanded nothing and may have created such a
+// directory.
+func (c *Config) path(base, path string) (string, error) {
+	literal := absolute(base, path)
+	if !shellSyntax.MatchString(path) {
+		return literal, nil
+	}
+	_, isNew := c.source.draft.newFile(literal)
+	if _, err := os.Lstat(literal); err == nil || isNew {
+		return literal, nil
+	}
+	for _, name := range homeNames {
+		rest, ok := strings.CutPrefix(path, name)
+		isWholeElement := rest == "" || os.IsPathSeparator(rest[0])
+		switch {
+		case !ok || !isWholeElement:
+		case c.source.home == "":
+			return "", fmt.Errorf("cannot expand %s because $HOME is not set", quote(path))
+		default:
+			return absolute("", c.source.home+rest), nil
+		}
+	}
+	return "", fmt.Errorf("%s contains shell syntax that the node does not expand", quote(path))
+}
+
+// path reads the path of a file or directory, relative to the configuration file's directory.
+func (f fileReader) path(to *string) decodeFunc {
+	return func(n ast.Node, path string) {
+		if text, ok := f.str(n, path); ok {
+			f.setPath(to, n, path, text)
+		}
+	}
+}
+
+func (f fileReader) setPath(to *string, n ast.Node, path, text string) {
+	full, err := f.c.path(f.base, text)
+	if err != nil {
+		f.problems.add(f.at(n), remedyPath, "%s: %v", settingName(path), err)
+		return
+	}
+	*to = full
+}
+
+// pathWarnings warns about directories that are literally named ~ or $HOME, which version 0.2.0
+// could create because it did not expand paths.
+func (c Config) pathWarnings(ps *Problems) {
+	for _, u := range c.Directories() {
+		for part := range strings.SplitSeq(filepath.ToSlash(u.Path), "/") {
+			if slices.Contains(homeNames, part) {
+				ps.add(u.At, "stop the node, move the directory, and set its new path",
+					"%s is %s, inside a directory that is literally named %s", u.Role, u.Path, part)
+			}
+		}
+	}
+}
+
+func homeDir(env func(string) string) string {
+	if home := env("HOME"); home != "" {
+		return home
+	}
+	home, _ := os.UserHomeDir()
+	return home
+}
+
+// ExpandPath expands a path from a flag in the same way as a path in the configuration. Shells do
+// not expand the ~ in --data-dir=~/data. A path without shell syntax is returned unchanged.
+func ExpandPath(path string, env func(string) string) (string, error) {
+	if !shellSyntax.MatchString(path) {
+		return path, nil
+	}
+	c := Config{source: source{home: homeDir(env)}}
+	return c.path("", path)
+}
+
+// NearestExisting returns a path if it exists, and otherwise its nearest ancestor that does.
+func NearestExisting(path string) string {
+	for !Exists(path) && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+	return path
+}
+
+// Exists reports whether a path exists, or may exist behind a directory that the caller cannot search.
+func Exists(path string) bool {
+	_, err := os.Lstat(path)
+	return !errors.Is(err, os.ErrNotExist)
 }

@@ -4,12 +4,14 @@
 // and [RunTests] evaluate the routing rules without sending files. [InForce] determines which
 // changes a running node can apply.
 //
-// Each section of the configuration has its own Go file, with its type, settings, defaults and
-// validation: network.go, uploader.go, collector.go, clusters.go, and routetests.go for the tests
-// section. config.go has the top-level settings, and static.go reads the table of a static network.
+// Each section of the configuration is in one Go file, with its type, settings, defaults and
+// validation: network.go, uploader.go, collector.go, clusters.go, alerts.go for notify and expect,
+// and explain.go for tests. config.go has the top-level settings and starts the validation, and
+// static.go reads the table of a static network.
 //
-// managed.go adds the outboxes and inboxes that a site derives from its token. derive.go chooses the
-// addresses of a member that joins other machines.
+// managed.go adds the outboxes and inboxes that a site derives from its token. addresses.go checks the
+// listeners, and chooses the addresses of a member that joins other machines. dirs.go checks the
+// directories, and platform.go rejects what a file system or Windows cannot support.
 //
 // The package starts no part of a node and writes no files, apart from a temporary file with which
 // it tests an archive on a network or FUSE file system. It runs no program but the name service's, and opens

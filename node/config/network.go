@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"net"
 	"net/url"
 	"os"
 	"slices"
@@ -315,5 +316,108 @@ func (c Config) networkWarnings(ps *Problems) {
 	c.tunnelWarnings(ps)
 	if c.hasRemotePeers() {
 		c.loopbackWarnings(ps)
+	}
+}
+
+// proxyFromEnv is the value of network.proxy that selects HTTPS_PROXY and NO_PROXY.
+const proxyFromEnv = "env"
+
+// checkTunnel validates network.tunnel, network.proxy and network.remote_admin.
+func (c Config) checkTunnel(k checker) {
+	n := c.Network
+	switch {
+	case n.Tunnel && c.Kind() != KindClient:
+		k.problem("tunnel", "remove it, or set network.servers to make this a site", "network.tunnel applies only to sites")
+	case n.Tunnel && c.Security.TokenFile == "":
+		k.problem("tunnel", fmt.Sprintf("set network.token_file to a file with a token from %s", newTokenCommand()), "network.tunnel needs a token")
+	case n.RemoteAdmin && !n.Tunnel:
+		k.problem("remote_admin", "set network.tunnel to true, or remove remote_admin", "network.remote_admin needs network.tunnel")
+	}
+	switch {
+	case n.Proxy == "":
+	case c.Kind() != KindClient:
+		k.problem("proxy", "remove it, or set network.servers to make this a site", "network.proxy applies only to sites")
+	case n.Proxy != proxyFromEnv && !isProxyURL(string(n.Proxy)): // the message omits the value, which may have a password
+		k.problem("proxy", "use http://HOST:PORT, http://USER:PASSWORD@HOST:PORT or env; percent-encode special characters in the password",
+			"network.proxy is not the URL of an HTTP proxy")
+	}
+}
+
+func isProxyURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	endsAfterAddress := strings.Trim(u.Path, "/") == "" && u.RawQuery == "" && u.Fragment == ""
+	return u.Scheme == "http" && isHost(u.Hostname()) && isPort(u.Port()) && endsAfterAddress
+}
+
+// tunnelWarnings warns about listen addresses of collectors that receive through a tunnel.
+func (c Config) tunnelWarnings(ps *Problems) {
+	if !c.Network.Tunnel {
+		return
+	}
+	for i := range c.Collectors {
+		k := c.checker(ps, fmt.Sprintf("collectors[%d]", i))
+		for _, key := range []string{"address", "port"} {
+			if k.given(key) {
+				k.problem(key, "remove it", "%s has no effect, because a collector opens no port with network.tunnel", key)
+			}
+		}
+	}
+}
+
+// maxSiteAddresses limits the addresses of one member, because every site tests each of them.
+const maxSiteAddresses = 4
+
+// SiteURLs returns site_addresses as https URLs, without duplicates.
+func (c Config) SiteURLs() (urls []string) {
+	for _, address := range c.SiteAddresses {
+		if u, ok := siteURL(address); ok && !slices.Contains(urls, u) {
+			urls = append(urls, u)
+		}
+	}
+	return urls
+}
+
+// LearnsServers reports whether a site may use the addresses that the members announce.
+func (c Config) LearnsServers() bool { return !c.Network.FixedServers && !c.Managed.Off }
+
+// siteURL converts a host, a host:port or an https URL, as 'invite --server' does.
+func siteURL(address string) (string, bool) {
+	host, isURL := strings.CutPrefix(strings.TrimSuffix(address, "/"), "https://")
+	u, err := url.Parse("https://" + host)
+	if err != nil || u.Host != host {
+		return "", false
+	}
+	if !isHost(u.Hostname()) || isEveryInterface(u.Hostname()) || !isPort(u.Port()) {
+		return "", false
+	}
+	if u.Port() == "" && !isURL {
+		_, port, _ := net.SplitHostPort(DefaultHTTP) // the constant is valid
+		host = net.JoinHostPort(u.Hostname(), port)
+	}
+	return "https://" + host, true
+}
+
+// checkSiteAddresses validates site_addresses and network.fixed_servers.
+func (c Config) checkSiteAddresses(ps *Problems) {
+	if c.Network.FixedServers && c.Kind() != KindClient {
+		ps.add(c.At("network.fixed_servers"), "remove it, or set network.servers to make this a site", "network.fixed_servers applies only to sites")
+	}
+	switch at := c.At("site_addresses"); {
+	case len(c.SiteAddresses) == 0:
+	case c.Kind() != KindMember:
+		ps.add(at, "remove it here, and set it on the members", "site_addresses applies only to members")
+	case c.Security.KeyFile == "":
+		ps.add(at, "set network.key_file, or remove site_addresses", "site_addresses needs a network key, because sites verify each address by it")
+	case len(c.SiteAddresses) > maxSiteAddresses:
+		ps.add(at, fmt.Sprintf("list at most %d", maxSiteAddresses), "site_addresses has %d addresses", len(c.SiteAddresses))
+	}
+	for i, address := range c.SiteAddresses {
+		if _, ok := siteURL(address); !ok {
+			ps.add(c.At(fmt.Sprintf("site_addresses[%d]", i), "site_addresses"), "use a host or host:port, such as hub.example.com:443",
+				"site_addresses: %s is not an address that sites can connect to", quote(address))
+		}
 	}
 }

@@ -184,3 +184,34 @@ func TestReach(t *testing.T) {
 		}
 	}
 }
+
+func TestTunnelSettings(t *testing.T) {
+	servers := []string{"https://hub:10088"}
+	for want, c := range map[string]Config{
+		"network.tunnel applies only to sites":      {Network: Network{Tunnel: true}},
+		"network.tunnel needs a token":              {Network: Network{Tunnel: true, Servers: servers}},
+		"network.remote_admin needs network.tunnel": {Network: Network{RemoteAdmin: true, Servers: servers}},
+		"network.proxy applies only to sites":       {Network: Network{Proxy: "env"}},
+		"is not the URL of an HTTP proxy":           {Network: Network{Proxy: "socks5://a:hunter2@proxy", Servers: servers}},
+		"":                                          {Network: Network{Tunnel: true, RemoteAdmin: true, Proxy: "http://a:hunter2@proxy:3128", Servers: servers}, Security: Security{TokenFile: "token"}},
+	} {
+		var ps Problems
+		c.checkTunnel(c.checker(&ps, "network"))
+		if got := fmt.Sprint(ps); (len(ps) == 0) != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+			t.Errorf("want %q, got %s", want, got)
+		}
+	}
+}
+
+func TestSiteAddressesBecomeURLs(t *testing.T) {
+	for address, want := range map[string]string{
+		"hub": "https://hub:10088", "hub:443": "https://hub:443", "https://hub/": "https://hub", "[::1]": "https://[::1]:10088",
+		"": "", "http://hub": "", "hub:0": "", "0.0.0.0": "", "hub/path": "", "user@hub": "", "a,b": "",
+	} {
+		var problems Problems
+		Config{SiteAddresses: []string{address}, Security: Security{KeyFile: "key"}}.checkSiteAddresses(&problems)
+		if got, _ := siteURL(address); got != want || (want == "") != (len(problems) == 1) {
+			t.Errorf("%q: got %q and %v, want %q", address, got, problems, want)
+		}
+	}
+}

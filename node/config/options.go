@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -247,15 +250,6 @@ func (s Schema) unknown(word string) error {
 	return fmt.Errorf("%s %w of %s; the options are %s", quote(word), ErrUnknownOption, s.Noun, strings.Join(s.spellings(), ", "))
 }
 
-// OptionWarnings returns the part of [Config.FindWarnings] that the options of a command line can cause.
-func (c Config) OptionWarnings() (ps Problems) {
-	c.ruleWarnings(&ps)
-	c.patternWarnings(&ps)
-	c.sendWindowWarnings(&ps)
-	c.expectWarnings(&ps)
-	return ps
-}
-
 // HasSameValue reports whether an option has the same value in o and other, apart from the order of a list.
 func (o Options) HasSameValue(name string, other Options) bool {
 	items := func(value string) []string { return slices.Sorted(strings.SplitSeq(value, listSeparator)) }
@@ -300,4 +294,69 @@ func (s Schema) IsUnlikePath(word string) bool {
 func isWindowWithZone(value string) bool {
 	_, err := sendwindow.Parse(value)
 	return err == nil && strings.Contains(value, " ") && strings.Contains(value, "/")
+}
+
+// ChosenOptions returns the settings of an outbox that differ from their defaults, as a command line spells them.
+func (u Uploader) ChosenOptions() []string {
+	defaults := defaultUploader()
+	defaults.Name = u.Dir()
+	defaults.Subdirectories = u.Tree
+	if u.Copy != "" {
+		defaults.CopyBuffer = defaultCopyBuffer
+	}
+	o := OutboxSchema().differences(reflect.ValueOf(u), reflect.ValueOf(defaults))
+	if u.Rate > 0 {
+		o["rate"] += "/s"
+	}
+	if u.Archive != "" {
+		o["archive"] = u.Archive
+	}
+	return o.Words()
+}
+
+// ChosenOptions is like [Uploader.ChosenOptions]. It omits the id, address and port, which the node usually derives.
+func (c Collector) ChosenOptions() []string {
+	short := c.options()
+	defaults := defaultCollector().withOptions(short)
+	if c.Tree { // it implies two settings
+		defaults.Subdirectories = true
+		short = slices.DeleteFunc(short, func(name string) bool { return name == OptionReplace })
+	}
+	o := InboxSchema().without("an inbox", "id", "address", "port").differences(reflect.ValueOf(c), reflect.ValueOf(defaults))
+	return append(short, o.Words()...)
+}
+
+// differences returns the options that turn the default entry into the given entry.
+func (s Schema) differences(entry, defaults reflect.Value) Options {
+	o := s.optionsOf(entry)
+	usual := s.optionsOf(defaults)
+	for _, f := range s.simpleFields(entry) {
+		if o[f.name] == usual[f.name] {
+			delete(o, f.name)
+			continue
+		}
+		switch v := f.value.Interface().(type) {
+		case bool:
+			o[f.name] = fmt.Sprint(v)
+		case int64:
+			o[f.name] = exactSize(v)
+		case time.Duration:
+			if day := 24 * time.Hour; v > day && v%day == 0 {
+				o[f.name] = fmt.Sprintf("%dd", v/day)
+			}
+		case fs.FileMode:
+			o[f.name] = fmt.Sprintf("%04o", uint32(v))
+		}
+	}
+	return o
+}
+
+// exactSize formats a number of bytes in the largest unit that needs no fraction.
+func exactSize(n int64) string {
+	for _, unit := range []string{"TiB", "TB", "GiB", "GB", "MiB", "MB", "KB", "KiB"} {
+		if size := sizeUnits[strings.ToLower(unit)]; n >= size && n%size == 0 {
+			return fmt.Sprintf("%d%s", n/size, unit)
+		}
+	}
+	return fmt.Sprintf("%dB", n)
 }

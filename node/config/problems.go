@@ -3,12 +3,15 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -25,7 +28,7 @@ type Problem struct {
 	// Inaccessible is the configured directory if the problem is that a user cannot use it.
 	Inaccessible string
 
-	stops      [2]string     // the directories that a fault stops; empty for other problems. See faults.go.
+	stops      [2]string     // the directories that a fault stops; empty for other problems. See LoadForStart.
 	remedy     *message.Text // the structure of Remedy, or nil; a pointer keeps Problem comparable
 	forOptions string        // replaces Message and Remedy in ForOptions, or is empty
 }
@@ -196,4 +199,30 @@ func difference(a, b string) int {
 		b = b[:len(b)-1]
 	}
 	return max(len(a), len(b))
+}
+
+// operatorUsesSudo is also true in the service, because no operator logs in as its user.
+func operatorUsesSudo() bool { return userdb.StartedBySudo() || userdb.OwnName() == "bucket-relay" }
+
+// adminCommand completes a command that needs a member's token. The nodes of a network are
+// usually installed alike, so this machine decides about sudo.
+func adminCommand(c message.Command) message.Command {
+	c.Root = operatorUsesSudo()
+	return c
+}
+
+// newTokenCommand mentions the command that creates a token.
+func newTokenCommand(args ...message.Subject) message.Subject {
+	return adminCommand(message.Run("token new", args...)).Mention()
+}
+
+// sudoFor returns "sudo " if the operator needs it to change or create a path, and otherwise "".
+func sudoFor(path string) string {
+	info, _ := os.Stat(NearestExisting(path)) // without it, the owner is unknown
+	owner, _ := perm.IDs(info)
+	needsRoot := os.Geteuid() > 0 && owner != os.Geteuid()
+	if operatorUsesSudo() || needsRoot {
+		return "sudo "
+	}
+	return ""
 }

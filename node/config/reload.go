@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
@@ -42,14 +41,6 @@ func InForce(running, next Config) Config {
 	return c
 }
 
-// Again reloads the configuration from the same file, flags and environment. See [Load].
-func (c Config) Again() (Config, error) {
-	if c.source.reload == nil {
-		return Config{}, errors.New("the configuration did not come from a file")
-	}
-	return c.source.reload()
-}
-
 // Differences lists the settings that differ between two configurations, by their names in the file
 // and in a fixed order. Outboxes and inboxes are matched by path, so their order does not matter.
 func Differences(before, after Config) (all []message.Text) {
@@ -85,10 +76,6 @@ func (u Uploader) SameButRules(v Uploader) bool {
 	u.Ignore = v.Ignore
 	return reflect.DeepEqual(u, v)
 }
-
-// hasCredentials reports whether the node has a network key or a token. Only then can a reload change the
-// insecure setting.
-func (c Config) hasCredentials() bool { return c.Security.Keys != nil || c.Security.Token != "" }
 
 // settingField is a field with the tag "setting". See [Config].
 type settingField struct {

@@ -1,9 +1,11 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +13,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
+	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -138,6 +142,11 @@ func (u Uploader) SettleUnseen() time.Duration {
 		return intake.DefaultSettleUnseen
 	}
 	return max(u.Settle, minSettleUnseen)
+}
+
+// ListedUploaders returns the entries of the file's list uploaders, in order.
+func (c Config) ListedUploaders() []Uploader {
+	return slices.DeleteFunc(slices.Clone(c.Uploaders), func(u Uploader) bool { return u.Managed })
 }
 
 const (
@@ -385,6 +394,92 @@ func (c Config) ruleWarnings(ps *Problems) {
 					ps.add(c.At(path+".cluster"), "add the cluster there, or its files will wait in the outbox", "cluster %s is not in the static file", name)
 				}
 			}
+		}
+	}
+}
+
+// checkOrdered rejects the settings of an uploader that contradict `ordered`.
+func checkOrdered(k checker, u Uploader) {
+	if !u.Ordered {
+		return
+	}
+	for i, rule := range u.Nexthop.List() {
+		if rule.Urgent {
+			k.problem(fmt.Sprintf("nexthop[%d].priority", i), "remove priority, or send the urgent files from another outbox",
+				"priority contradicts ordered: an urgent file would overtake earlier files")
+		}
+	}
+	if u.MaxAge != 0 {
+		k.contradiction("max_age", "ordered", fmt.Sprintf("remove max_age; %s gives up on a file that blocks its queue", message.Run("queue skip").Mention()),
+			"max_age contradicts ordered: later files would be delivered without a file that has expired")
+	}
+	if u.Subdirectories {
+		k.contradiction("subdirectories", "ordered", "remove subdirectories, and put the files into the outbox itself",
+			"subdirectories contradicts ordered: the node cannot tell in which order the files of a new directory were completed")
+	}
+	if u.Ready == string(intake.DoneFile) {
+		k.contradiction("ready", "ordered", "remove ready, and rename each file into the outbox; a .done file is then delivered after its data file",
+			"ready: done-file contradicts ordered: a claim that is interrupted changes the time of the .done files, which is the only record of their order")
+	}
+}
+
+// checkNumbered rejects the settings of a collector that contradict `numbered`.
+func checkNumbered(k checker, col Collector) {
+	if !col.Numbered {
+		return
+	}
+	if col.Subdirectories {
+		k.contradiction("subdirectories", "numbered", "remove one of the two settings",
+			"subdirectories contradicts numbered: files in different directories cannot be sorted by name")
+	}
+	if col.BySender {
+		each := message.Run("each").With("--ordered").With("--by-sender")
+		k.contradiction("by_sender", "numbered", fmt.Sprintf("remove by_sender; %s tells the senders of a numbered inbox apart", each.Mention()),
+			"by_sender contradicts numbered: files in different directories cannot be sorted by name")
+	}
+	if col.OnConflict == "reject" || col.OnConflict == "replace" {
+		k.contradiction("on_conflict", "numbered", "remove on_conflict",
+			"on_conflict: %s contradicts numbered: every file gets a new name, so no name is ever in use", col.OnConflict)
+	}
+}
+
+// sendWindow reads one window or a list of windows.
+func (f fileReader) sendWindow(to *[]string) decodeFunc {
+	return f.oneOrList(func(n ast.Node, path string) {
+		if text, ok := f.str(n, path); ok {
+			*to = append(*to, text)
+		}
+	})
+}
+
+func (u Uploader) checkSendWindow(k checker) {
+	if _, err := sendwindow.Parse(u.SendWindow...); errors.Is(err, sendwindow.ErrTooMany) {
+		k.problem("send_window", "merge adjacent times, and name several weekdays in one window, as in 'Mon-Fri 22:00-06:00'", "send_window %v", err)
+		return
+	}
+	for _, text := range u.SendWindow {
+		if _, err := sendwindow.Parse(text); err != nil {
+			k.problem("send_window", "use optional weekdays, times and a time zone, such as 'Mon-Fri 22:00-06:00 Europe/Berlin'", "send_window %v", err)
+		}
+	}
+}
+
+// sendWindowWarnings warns about a forgotten time zone, and about files that would expire while they
+// wait for a window.
+func (c Config) sendWindowWarnings(ps *Problems) {
+	for i, u := range c.Uploaders {
+		windows, err := sendwindow.Parse(u.SendWindow...)
+		if err != nil {
+			continue // checkSendWindow reports it
+		}
+		k := c.checker(ps, fmt.Sprintf("uploaders[%d]", i))
+		if windows.LacksZone() {
+			k.problem("send_window", "end each entry with its time zone, and put an entry that contains a comma in quotes",
+				"send_window has an entry without a time zone, which is in UTC unlike the others")
+		}
+		if gap := windows.LongestGap(cronEpoch); u.MaxAge != 0 && u.MaxAge <= gap {
+			k.problem("max_age", "raise max_age, or remove it",
+				"max_age is %s but send_window is closed for up to %s, so waiting files can become dead letters without an attempt", u.MaxAge, gap)
 		}
 	}
 }

@@ -93,3 +93,38 @@ func TestSamplesKeepEveryLine(t *testing.T) {
 		}
 	}
 }
+
+func TestUpdateRemovesASettingAndKeepsAnEqualOne(t *testing.T) {
+	for _, c := range []struct {
+		before  string
+		setting Setting
+		after   string
+	}{
+		{"l:\n  - a: 1\n    b: 2 # why\n    c: 3\n", Setting{"b", ""}, "l:\n  - a: 1\n    # why\n    c: 3\n"},
+		{"l:\n  - a: 1\n    b: 2\n", Setting{"a", ""}, "l:\n  - b: 2\n"},
+		{"l:\n  - a: 1\n    b:\n      - x\n      - z\nm: 1\n", Setting{"b", ""}, "l:\n  - a: 1\nm: 1\n"},
+		{"l: [ { a: 1, b: 2 } ]\n", Setting{"a", ""}, "l: [ { b: 2 } ]\n"},
+		{"l: [ { a: 1, b: { c: 2, d: 3 } } ]\n", Setting{"b.d", ""}, "l: [ { a: 1, b: { c: 2 } } ]\n"},
+		{"l: [ { a: 1, b: x } ]\n", Setting{"b.d", ""}, "l: [ { a: 1, b: x } ]\n"},
+		{"l: [ { a: x } ]\n", Setting{"a", `"x"`}, "l: [ { a: x } ]\n"},
+	} {
+		f, err := Parse(c.before)
+		if err != nil {
+			t.Fatal(err)
+		}
+		changed, err := f.Update("l", -1, c.setting)
+		if err != nil || f.String() != c.after || changed != (c.before != c.after) {
+			t.Errorf("%q with %v: got %q, %v, %v", c.before, c.setting, f, changed, err)
+		}
+	}
+}
+
+func TestSetTextKeepsAllOtherText(t *testing.T) {
+	checkEdits(t, func(f *File) error { return f.SetText([]string{"clusters", "7", "mode"}, "one") }, [][2]string{
+		{"name: a # b\n", "name: a # b\nclusters: { \"7\": { mode: one } }\n"},
+		{"clusters:\nname: a\n", "clusters: { \"7\": { mode: one } }\nname: a\n"},
+		{"clusters:\n  x: {}\nname: a\n", "clusters:\n  x: {}\n  \"7\": { mode: one }\nname: a\n"},
+		{"clusters:\n  '7':\n    mode: all # b\n", "clusters:\n  '7':\n    mode: one # b\n"},
+		{"clusters: { '7': { failover_after: 5s } }\n", "clusters: { '7': { failover_after: 5s, mode: one } }\n"},
+	})
+}

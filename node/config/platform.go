@@ -6,15 +6,133 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/mount"
+	"github.com/bucket-relay/bucket-relay/spool/inbox"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// This file has the limits and defaults of a node on Windows. It is portable, so that tests on Linux cover it.
+// SpoolProbe holds the tests of the file system that a node runs when it opens one outbox or inbox.
+type SpoolProbe struct {
+	Role  string // as in [Directory]
+	At    Position
+	Dir   string   // names the entry; it is the copied directory if there is one
+	Paths []string // the outbox or inbox, and then its archive if it has one
+	// Run takes the open directories of Paths. It creates and removes hidden files in them.
+	Run func(dirs []disk.Dir) error
+}
+
+// SpoolProbes returns the probes of all outboxes and inboxes, except the outboxes that are a part of data_dir.
+func (c Config) SpoolProbes() (all []SpoolProbe) {
+	for i, u := range c.Uploaders {
+		if u.ListedSpool() == "" {
+			continue
+		}
+		entry := fmt.Sprintf("uploaders[%d]", i)
+		p := SpoolProbe{Role: roleOutbox, At: c.At(entry+".spool", entry), Dir: u.Dir(), Paths: []string{u.Spool}}
+		p.Run = func(dirs []disk.Dir) error { return outbox.Probe(dirs[0], nil) }
+		if u.ListedArchive() != "" {
+			p.Paths = append(p.Paths, u.Archive)
+			p.Run = func(dirs []disk.Dir) error { return outbox.Probe(dirs[0], dirs[1]) }
+		}
+		all = append(all, p)
+	}
+	for i, col := range c.Collectors {
+		entry := fmt.Sprintf("collectors[%d]", i)
+		p := SpoolProbe{Role: roleInbox, At: c.At(entry+".spool", entry), Dir: col.Spool, Paths: []string{col.Spool}}
+		cfg := inbox.Config{
+			Dir:                  col.Spool,
+			FileMode:             col.FileMode,
+			Group:                col.FileGroup,
+			AcknowledgeProcessed: col.Acknowledge == AcknowledgeProcessed,
+		}
+		p.Run = func(dirs []disk.Dir) error { return inbox.Probe(dirs[0], cfg) }
+		all = append(all, p)
+	}
+	return all
+}
+
+// checkArchives rejects an archive on a network or FUSE file system that is unsuitable according to
+// outbox.CheckArchive. That test creates and removes a hidden file in the archive.
+func (c Config) checkArchives(ps *Problems) {
+	for _, u := range c.Directories() {
+		if u.Role != roleArchive || u.hung {
+			continue
+		}
+		if err, ok := errors.AsType[*spool.RemedyError](outbox.CheckArchive(u.Path)); ok {
+			ps.Add(u.At, err.Remedy, "%v", err.Err)
+			ps.markFaults(len(*ps)-1, u.Path)
+		}
+	}
+}
+
+// checkInboxFileSystem adds a problem for an inbox on a network or FUSE file system, and reports whether it has.
+func (c Config) checkInboxFileSystem(ps *Problems, u Directory) (isRejected bool) {
+	cluster := filepath.Base(u.Path)
+	if len(u.clusters) > 0 {
+		cluster = string(u.clusters[0])
+	}
+	refusal, isRejected := errors.AsType[*spool.RemedyError](CheckInboxPlace(c.File, cluster, u.Path))
+	if !isRejected {
+		return false
+	}
+	if !Exists(u.Path) && c.OpenedDirs()[u.Path] { // the node waits for a disk that is mounted below the share
+		return false
+	}
+	ps.Add(u.At, refusal.Remedy, "%v", refusal.Err)
+	return true
+}
+
+// CheckInboxPlace returns a *spool.RemedyError if an inbox at path is on a share, or would be created there. The remedy
+// has the command that moves the files of a local inbox to that path. file is the node's configuration.
+func CheckInboxPlace(file, cluster, path string) error {
+	_, on := mount.Nearest(path)
+	if on.IsLocal() || message.ThisSystem.IsWindows() { // see checkPlace
+		return nil
+	}
+	isStandard := file == service.Paths().ConfigFile
+	isService := isStandard && Exists("/run/systemd/system")
+	return &spool.RemedyError{
+		Err:    fmt.Errorf("%w: the inbox %s is on %s, where files could be lost or duplicated after a crash", spool.ErrUnsafe, path, on.Name),
+		Remedy: shareRemedy(localInbox(cluster, isStandard || service.IsAdmin()), path, isService),
+	}
+}
+
+// localInbox proposes an inbox on a local file system. The default directory may itself be on the share.
+func localInbox(cluster string, isForRoot bool) string {
+	bases := []string{service.Paths().BaseDir}
+	if home, err := os.UserHomeDir(); err == nil && !isForRoot {
+		bases = slices.Insert(bases, 0, filepath.Join(home, "relay"))
+	}
+	for _, base := range bases {
+		inbox := filepath.Join(base, "in", cluster)
+		if _, on := mount.Nearest(inbox); on.IsLocal() {
+			return inbox
+		}
+	}
+	return filepath.Join("/var/spool/bucket-relay", cluster)
+}
+
+func shareRemedy(inbox, share string, isService bool) message.Text {
+	command := message.Run("each", message.Path(inbox)).With("--out", message.Path(share)).
+		With("--share").With("--subdirectories").With("--keep-empty")
+	user := " as the node's user"
+	if isService {
+		command = command.With("--start").AsRoot()
+		user = ""
+	}
+	return message.Format("use %s on a local file system as the inbox instead, and run %s%s to move its files to the share",
+		inbox, command.With("--", message.Word("cat")).Mention(), user)
+}
+
+// The limits and defaults of a node on Windows follow. The code is portable, so that tests on Linux cover it.
 
 // Feature is a part of the program that Windows lacks.
 type Feature struct{ Name, Remedy string }
