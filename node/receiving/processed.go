@@ -3,6 +3,8 @@ package receiving
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -103,4 +105,191 @@ func unlessStalled[T any](m *disk.Monitor, read func() (T, error)) (none T, _ er
 		return none, errInboxStalled
 	}
 	return result, err
+}
+
+const (
+	// maxEpochs limits how many epochs of outboxes a collector observes.
+	maxEpochs = 1 << 15
+	// maxUnasked limits how many files that are not from an outbox can still prove to be protected.
+	maxUnasked = 1 << 14
+	// maxUnprotectedSenders limits [Unprotected.Senders].
+	maxUnprotectedSenders = 5
+)
+
+// Unprotected counts the files that an inbox with `acknowledge: processed` has published, and that no
+// sender retains.
+type Unprotected struct {
+	Files   int
+	Senders []string // the first few names in sorted order
+}
+
+func (u *Unprotected) add(files int, sender string) {
+	u.Files += files
+	if i, found := slices.BinarySearch(u.Senders, sender); !found && i < maxUnprotectedSenders && sender != spool.UnknownSender {
+		u.Senders = slices.Insert(slices.Clone(u.Senders), i, sender)
+		u.Senders = u.Senders[:min(len(u.Senders), maxUnprotectedSenders)]
+	}
+}
+
+// retentionObserver finds the senders that retain nothing. A request does not say whether its sender retains files,
+// because that would cost bytes without the setting. The collector infers it:
+//
+//   - A file whose idempotency key is not an item id is unprotected until a query names it, as those of
+//     `send --wait` do.
+//   - An outbox that retains a file sends a query before it settles the file. An outbox that settles a file
+//     without any query retains nothing.
+//
+// The zero value is ready to use. Safe for concurrent use.
+type retentionObserver struct {
+	mu      sync.Mutex
+	epochs  map[outboxEpoch]*epochFiles
+	unasked map[string]string // the senders of the files that are not from an outbox, by idempotency key
+	others  Unprotected       // files that are no longer observed
+}
+
+// outboxEpoch is one run of an outbox. Its settings and its version stay the same during the run.
+type outboxEpoch struct {
+	spool spool.SpoolID
+	epoch uint64
+}
+
+type epochFiles struct {
+	sender   string
+	files    int
+	firstSeq uint64
+	behavior behavior
+}
+
+// behavior is what a collector has observed of an outbox.
+type behavior int
+
+const (
+	undetermined behavior = iota
+	settlesUnasked
+	asks
+)
+
+// published records a file. senderOf is called only if the name is needed.
+func (r *retentionObserver) published(p inbox.Publication, senderOf func(inbox.Publication) string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	id, err := spool.ParseID(spool.BareKey(p.ID))
+	if err != nil {
+		r.addUnaskedLocked(spool.BareKey(p.ID), senderOf(p))
+		return
+	}
+	e := r.epochLocked(id)
+	e.files++
+	if e.sender == "" {
+		e.sender = senderOf(p)
+	}
+}
+
+// addUnaskedLocked records a file that is not from an outbox. At maxUnasked, the recorded files become
+// unprotected for good.
+func (r *retentionObserver) addUnaskedLocked(key, sender string) {
+	if _, isTaken := r.unasked[key]; isTaken || key == "" {
+		r.others.add(1, sender)
+		return
+	}
+	if r.unasked == nil || len(r.unasked) >= maxUnasked {
+		for _, earlier := range r.unasked {
+			r.others.add(1, earlier)
+		}
+		r.unasked = map[string]string{}
+	}
+	r.unasked[key] = sender
+}
+
+// asked records a query.
+func (r *retentionObserver) asked(keys []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, key := range keys {
+		if id, err := spool.ParseID(spool.BareKey(key)); err == nil {
+			r.epochLocked(id).behavior = asks
+		} else {
+			delete(r.unasked, spool.BareKey(key))
+		}
+	}
+}
+
+// settled records the watermarks of an outbox. It reports whether they reveal that the outbox retains nothing.
+func (r *retentionObserver) settled(id spool.SpoolID, watermarks []spool.Watermark) (isNews bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, m := range watermarks {
+		if e := r.epochs[outboxEpoch{id, m.Epoch}]; e != nil && e.behavior == undetermined && m.Seq >= e.firstSeq {
+			e.behavior = settlesUnasked
+			isNews = true
+		}
+	}
+	return isNews
+}
+
+// mayBeRetained reports whether a file is from an outbox that is not known to retain nothing.
+func (r *retentionObserver) mayBeRetained(key string) bool {
+	id, err := spool.ParseID(spool.BareKey(key))
+	if err != nil {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := r.epochs[outboxEpoch{id.Spool, id.Epoch}]
+	return e == nil || e.behavior != settlesUnasked
+}
+
+// unprotected returns the files that are known to be unprotected.
+func (r *retentionObserver) unprotected() Unprotected {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	total := r.withEpochsLocked()
+	for _, sender := range r.unasked {
+		total.add(1, sender)
+	}
+	return total
+}
+
+// withEpochsLocked returns r.others together with the unprotected files of the observed epochs.
+func (r *retentionObserver) withEpochsLocked() Unprotected {
+	total := r.others
+	for _, e := range r.epochs {
+		if e.behavior == settlesUnasked {
+			total.add(e.files, e.sender)
+		}
+	}
+	return total
+}
+
+// epochLocked returns the record of a file's epoch. At maxEpochs, the observation of all epochs starts again.
+func (r *retentionObserver) epochLocked(id spool.ID) *epochFiles {
+	key := outboxEpoch{id.Spool, id.Epoch}
+	if e := r.epochs[key]; e != nil {
+		return e
+	}
+	if r.epochs == nil || len(r.epochs) >= maxEpochs {
+		r.others = r.withEpochsLocked()
+		r.epochs = map[outboxEpoch]*epochFiles{}
+	}
+	r.epochs[key] = &epochFiles{firstSeq: id.Seq}
+	return r.epochs[key]
+}
+
+// observedInbox reports the queries and watermarks that reach an inbox to its retentionObserver.
+type observedInbox struct {
+	trackingInbox
+	retention *retentionObserver
+	outcomes  *openOutcomes
+}
+
+func (in observedInbox) States(keys []string) ([]spool.Processing, error) {
+	in.retention.asked(keys)
+	states, err := in.trackingInbox.States(keys)
+	in.outcomes.answered(keys, states)
+	return states, err
+}
+
+func (in observedInbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {
+	in.retention.settled(id, watermarks)
+	in.trackingInbox.Settle(id, watermarks)
 }
