@@ -23,18 +23,18 @@
 // These parts of a Network have their own state:
 //
 //	tableStore  tablestore.go  holds and saves the table
-//	Collectors  collectors.go  registers the node's collectors; collectors_status.go reports on them
+//	Collectors  collectors.go  registers the node's collectors and reports on them
 //	Departure   departure.go   leaves the network
 //
 // [Collectors] has these parts:
 //
-//	assignments     assignments.go      stores the id and port of each collector
-//	registrarSet    registrar_set.go    starts and stops the loops of the registrars
-//	memberRegistry  member_registry.go  sends the requests of a member's registrars
+//	assignments     assignments.go    stores the id and port of each collector
+//	registrarSet    registrar_set.go  starts and stops the loops of the registrars
+//	memberRegistry  collectors.go     sends the requests of a member's registrars
 //
 // Only a running member has a [Member], which [Network.Member] returns:
 //
-//	member.go        opens and closes raft and gossip
+//	member.go        opens, connects and closes raft and gossip
 //	member_loops.go  propagates their state
 //	leader.go        reads and writes through the leader
 //	admit.go         checks registrations
@@ -45,7 +45,7 @@
 // These parts of a Member have their own state:
 //
 //	proposer          handover.go    commits commands, and passes a collector to its successor
-//	absenceWatch      census.go      finds the absent members; absence.go and quorum.go give all advice about them
+//	absenceWatch      census.go      finds the absent members; absence.go gives all advice about them
 //	heartbeatMonitor  heartbeats.go  finds the absent collectors
 //	legacyRegistry    legacy.go      serves legacy collectors, which are those of bucket-relay for Node.js
 //	follower          follow.go      polls other nodes for the table; a client has one too

@@ -1,13 +1,16 @@
 package consensus
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -226,4 +229,56 @@ func (o *offline) skipAhead(in Inspection, index uint64, only raft.Configuration
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()
+}
+
+// Seed writes raft state to an empty directory. A node that starts with this state is the only voter of the
+// snapshot's network. The log starts at generation, which must come from [NewGeneration].
+func Seed(dir, nodeID, address string, snapshot []byte, generation uint64) error {
+	const term = 1
+	view, _, err := fsm.ReadSnapshot(bytes.NewReader(snapshot))
+	if err != nil {
+		return err
+	}
+	disk, err := store.Open(dir, false)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(disk.SetUint64([]byte(store.KeyTerm), term), disk.Close()); err != nil {
+		return err
+	}
+	snaps, err := raft.NewFileSnapshotStore(dir, keptSnapshots, io.Discard)
+	if err != nil {
+		return err
+	}
+	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(nodeID), Address: raft.ServerAddress(address)}}}
+	_, nowhere := raft.NewInmemTransport(raft.ServerAddress(address)) // only used to encode addresses
+	defer nowhere.DisconnectAll()
+	sink, err := snaps.Create(raft.SnapshotVersionMax, generation, term, only, 1, nowhere)
+	if err != nil {
+		return err
+	}
+	if err := fsm.CopySnapshot(sink, bytes.NewReader(snapshot), fsm.Target{NetworkID: view.NetworkID, Index: generation}); err != nil {
+		return errors.Join(err, sink.Cancel())
+	}
+	return sink.Close()
+}
+
+const (
+	// minGeneration applies if the clock has not been set. No log reaches that index by counting.
+	minGeneration = 1 << 36
+	// generationGap is how far the log of a lost member may have grown, if the clock is behind.
+	generationGap = 1 << 20
+	// generationSpread separates the generations that two machines start with the same clock.
+	generationSpread = 1 << 16
+)
+
+// NewGeneration returns the number of a new generation, which is also the index at which its log starts. known is the
+// highest index or generation that the caller knows.
+//
+// Sites of every version accept only a table with a higher index than their own, and their highest index is unknown.
+// The number is therefore the time in microseconds: a log grows more slowly than that, so a later generation starts above
+// every index of an earlier generation. It stays below 2^53, the limit of JavaScript, until the year 2255.
+func NewGeneration(known uint64) uint64 {
+	now := uint64(max(time.Now().UnixMicro(), minGeneration))
+	return max(now, known+generationGap) + rand.N[uint64](generationSpread)
 }

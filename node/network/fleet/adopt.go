@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -17,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/internal/apierror"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -236,4 +239,186 @@ func (a Admin) recordOrphan(ctx context.Context, v visitor, plan httpapi.Adopted
 		return nil
 	}
 	return a.Records.RevokeToken(ctx, v.Token.ID)
+}
+
+// A site's device may have been replaced after the snapshot from which the network continues. The network
+// then has no record of the new device's token. It still accepts the former device's token, and lists that device as
+// the owner of the site's collectors.
+//
+// An adoption therefore revokes the site's earlier tokens. It keeps a token that is still in use, because a second
+// machine may have been invited under the same name. The list of sites then leaves the decision to the operator.
+
+// adoptedBy is the creator in the record of an adopted token.
+const adoptedBy = "sites adopt"
+
+// findToken looks up a token in records that are sorted by id.
+func findToken(tokens []fsm.Token, id string) (fsm.Token, bool) {
+	i, found := slices.BinarySearchFunc(tokens, id, func(t fsm.Token, id string) int { return cmp.Compare(t.ID, id) })
+	if !found {
+		return fsm.Token{}, false
+	}
+	return tokens[i], true
+}
+
+// earlierTokens returns the ids of a site's other unrevoked tokens that are not newer than current.
+// A revoked token is not renewed, so a former device never has the newer token.
+func earlierTokens(table fsm.Table, tokens []fsm.Token, site string, current fsm.Token) (ids []string) {
+	for _, g := range table.Grants {
+		if g.Token == current.ID || !strings.EqualFold(g.Site, site) {
+			continue
+		}
+		if t, found := findToken(tokens, g.Token); found && !t.Revoked && t.MadeMS <= current.MadeMS {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
+}
+
+// earlierTokenPlanner decides what an adoption does with the earlier tokens of its sites.
+type earlierTokenPlanner struct {
+	view    fsm.View
+	sites   []httpapi.AdoptedSite   // all sites of the adoption
+	isInUse func(token string) bool // a device with the token has recently contacted a member
+}
+
+// plan returns the ids of the earlier tokens to revoke and to keep when a site is adopted with the token current.
+func (p earlierTokenPlanner) plan(site string, current fsm.Token) (revoke, keep []string) {
+	if p.view.HasToken(current.ID) {
+		return nil, nil // the snapshot already knows this device
+	}
+	if p.isRevokedByOperator(current.ID) {
+		return nil, nil // a rejected device replaces no other
+	}
+	for _, id := range earlierTokens(p.view.Table, p.view.Tokens, site, current) {
+		if p.isRevokedByOperator(id) {
+			continue
+		}
+		if p.isInUse(id) {
+			keep = append(keep, id)
+		} else {
+			revoke = append(revoke, id)
+		}
+	}
+	return revoke, keep
+}
+
+// isRevokedByOperator reports whether the request for the adoption asks to revoke a token.
+func (p earlierTokenPlanner) isRevokedByOperator(token string) bool {
+	return slices.ContainsFunc(p.sites, func(s httpapi.AdoptedSite) bool { return s.Token == token && s.Revoked })
+}
+
+// formerDevice explains a device's problem if the cause is that the token of the site's former device is valid again.
+// Otherwise it returns a healthy condition. The result takes precedence over the problem, whose remedy is a new
+// invitation, which would lock the device out.
+func (e entry) formerDevice(around Surroundings, problem spool.Condition) spool.Condition {
+	if problem.Status != spool.StatusStuck || e.TokenName == "" {
+		return spool.Condition{}
+	}
+	current, isRecorded := findToken(around.Tokens, e.Token)
+	if isRecorded && current.By != adoptedBy {
+		return spool.Condition{} // the network has not lost this device's invitation
+	}
+	if !isRecorded {
+		current.MadeMS = math.MaxInt64 // its age is unknown, so every recorded token counts as earlier
+	}
+	earlier := earlierTokens(around.Table, around.Tokens, e.TokenName, current)
+	if len(earlier) == 0 {
+		return spool.Condition{}
+	}
+	if !isRecorded {
+		return spool.Stuck(spool.CodeToken,
+			"the network has no record of its token, and knows another device under its name",
+			message.Format("run %s", message.RunOnMember("sites adopt")))
+	}
+	return spool.Stuck(spool.CodeToken, "an earlier device of the site still has a valid token",
+		message.Format("if that device was replaced, run %s", message.RunOnMember("token revoke").With(earlier[0])))
+}
+
+// Waiting is a member that has no network, and forms one only for an adoption.
+type Waiting struct {
+	// HadOtherNodes is set if the member's directories show that its former network had other nodes.
+	HadOtherNodes bool
+	// HoldOutboxes durably keeps the outboxes from routing files. It returns the names of the outboxes that it has paused.
+	// isForSnapshot is set if the caller restores a snapshot next, and then resumes the outboxes.
+	HoldOutboxes func(isForSnapshot bool) ([]string, error)
+	// Form forms a network with only this member, and returns when that network accepts changes.
+	Form func(context.Context) error
+}
+
+// checkCall records a poll at a member that has no network. A site that has one gets ErrNoLeader, so that it retries
+// soon. If it rejected the empty table itself, it would back off for much longer.
+func (o *Orphans) checkCall(visit Visit) error {
+	o.visitors.update(visit.Token.ID, func(v *visitor) { *v = visitor{Visit: visit, at: time.Now()} })
+	if visit.Network == "" {
+		return nil
+	}
+	return httpapi.Problemf(httpapi.ErrNoLeader, "member %s has no network yet; %s on that member shows the next step", o.cfg.Name, message.Run("status").Mention())
+}
+
+// callers returns the sites that contact a member without a network.
+func (o *Orphans) callers() []visitor {
+	return o.visitors.recent(time.Now(), func(visitor) bool { return true })
+}
+
+// CallerNames lists the sites that contact a member without a network, for a message. It returns "" if there are none.
+func (o *Orphans) CallerNames() string { return listVisitors(o.callers()) }
+
+// adoptWaiting forms a network on a waiting member, and then adopts the sites.
+//
+// The new table has only this member's inboxes, and a file for a cluster of mode all would miss the others. The
+// outboxes are therefore held first, unless nothing suggests that another node will return.
+func (a Admin) adoptWaiting(r *admin.Request, req httpapi.SiteAdoption) (httpapi.AdoptedSites, error) {
+	callers := a.Orphans.callers()
+	plan, err := planWaiting(req, callers)
+	if err = cmp.Or(a.Orphans.checkUnaccompanied(), err); err != nil || req.DryRun {
+		return plan, err
+	}
+	if a.Waiting.HadOtherNodes || len(callers) > 0 || plan.Network != "" {
+		plan.Paused, err = a.Waiting.HoldOutboxes(req.FormOnly)
+		if err != nil {
+			return plan, fmt.Errorf("pause the outboxes: %w", err)
+		}
+	}
+	if err := a.Waiting.Form(r.Context()); err != nil {
+		return plan, fmt.Errorf("form a network: %w", err)
+	}
+	r.ChangeLog().Info("network formed by request", "paused", plan.Paused)
+	if req.FormOnly {
+		return httpapi.AdoptedSites{Network: a.Sites.cfg.NetworkID(), Sites: []httpapi.AdoptedSite{}, Forms: true, Paused: plan.Paused}, nil
+	}
+	req.Network = cmp.Or(plan.Network, a.Sites.cfg.NetworkID())
+	out, err := a.adopt(r, req)
+	out.Forms = true
+	out.Paused = plan.Paused
+	return out, err
+}
+
+// planWaiting is like planAdoption for a member without a network. The plan has no Network if the member would get a new id.
+func planWaiting(req httpapi.SiteAdoption, callers []visitor) (plan httpapi.AdoptedSites, err error) {
+	if req.Network != "" || slices.ContainsFunc(callers, func(v visitor) bool { return v.Network != "" }) {
+		plan, err = planAdoption(req, callers, "")
+	} else {
+		plan = httpapi.AdoptedSites{DryRun: req.DryRun}
+		plan.Sites, err = planSites(req, slices.DeleteFunc(slices.Clone(callers), func(v visitor) bool { return v.Grant.Site == "" }))
+	}
+	plan.Forms = true
+	return plan, err
+}
+
+// checkUnaccompanied returns ErrConflict if a waiting member sees another member.
+func (o *Orphans) checkUnaccompanied() error {
+	var others []string
+	for _, one := range o.cfg.Gossip.Members() {
+		if one.NodeID == o.cfg.Identity.Get().NodeID || !one.Reachable() {
+			continue
+		}
+		if one.HasState || one.NetworkID != "" {
+			return httpapi.Problemf(httpapi.ErrConflict, "member %s still has the network, so this node joins it and needs no adoption", one.Name)
+		}
+		others = append(others, one.Name)
+	}
+	if len(others) > 0 {
+		return httpapi.Problemf(httpapi.ErrConflict, "only one member may form the network; stop %s, repeat the command, and start them again", strings.Join(others, ", "))
+	}
+	return nil
 }

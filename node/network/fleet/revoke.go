@@ -2,14 +2,19 @@ package fleet
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -291,4 +296,135 @@ func (h Holder) isGone() bool {
 // union returns the sorted values of lists, without duplicates.
 func union(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
+
+func (a Admin) serveRevokeSites(w http.ResponseWriter, r *admin.Request, req httpapi.SiteRevocation) error {
+	holders, selected, err := a.selectHolders(r.Context(), req.Sites)
+	if err != nil {
+		return err
+	}
+	out := httpapi.RevokedSites{DryRun: req.DryRun}
+	for _, holder := range selected {
+		out.Sites = append(out.Sites, holders.Describe(holder))
+	}
+	if !req.DryRun {
+		if err := a.revokeSites(r, out.Sites); err != nil {
+			return err
+		}
+	}
+	return admin.WriteJSON(w, out)
+}
+
+func parseReplacement(r *admin.Request) (httpapi.SiteReplacement, error) {
+	req, err := admin.Body[httpapi.SiteReplacement](r)
+	if err != nil {
+		return req, err
+	}
+	return req, r.CheckIdents("site") // excludes patterns
+}
+
+func (a Admin) serveReplaceSite(w http.ResponseWriter, r *admin.Request, req httpapi.SiteReplacement) error {
+	out, err := a.ReplaceSite(r, r.PathValue("site"), req)
+	if err != nil {
+		return err
+	}
+	return admin.WriteJSON(w, out)
+}
+
+// ReplaceSite creates the token of a site's next device, and revokes the site's other tokens. site must not be a pattern.
+func (a Admin) ReplaceSite(r *admin.Request, site string, req httpapi.SiteReplacement) (out httpapi.ReplacedSite, err error) {
+	holders, selected, err := a.selectHolders(r.Context(), []string{site})
+	if err != nil {
+		return out, err
+	}
+	out = httpapi.ReplacedSite{Old: holders.Describe(selected[0]), DryRun: req.DryRun}
+	out.Request, err = holders.Successor(selected[0], req, time.Now())
+	if err != nil {
+		return out, err
+	}
+	if err := a.Tokens.CheckRequest(out.Request); err != nil {
+		return out, err
+	}
+	if req.DryRun {
+		return out, nil
+	}
+	// The new token comes first, so that a failure never locks a site out without an invitation. If the
+	// revocation fails, no client has seen the new token, and a repeated request revokes it too.
+	token, err := a.Tokens.NewToken(r.Context(), out.Request)
+	if err != nil {
+		return out, err
+	}
+	r.ChangeLog().Info("token created by request", "token", token.ID, "scopes", token.Scopes, "expires", token.Expires, "by", token.By)
+	if err := a.revokeSites(r, []httpapi.RevokedSite{out.Old}); err != nil {
+		return out, err
+	}
+	out.Token = &token
+	return out, nil
+}
+
+// selectHolders finds sites in a state that has every acknowledged change, so that no token is missed.
+func (a Admin) selectHolders(ctx context.Context, patterns []string) (Holders, []Holder, error) {
+	tokens, err := a.Records.Tokens(ctx)
+	if err != nil {
+		return Holders{}, nil, err
+	}
+	if err := a.Member.Confirm(ctx); err != nil {
+		return Holders{}, nil, err
+	}
+	holders := a.Sites.Holders(tokens.Tokens)
+	selected, err := holders.Select(patterns)
+	return holders, selected, err
+}
+
+// revokeSites revokes the tokens of sites. When it returns nil, this member rejects them.
+func (a Admin) revokeSites(r *admin.Request, sites []httpapi.RevokedSite) error {
+	for i, s := range sites {
+		for _, id := range s.Tokens {
+			if err := a.Records.RevokeListed(r.Context(), id); err != nil {
+				p := *httpapi.ProblemOf(err)
+				p.Detail += fmt.Sprintf("; %d of %d sites are revoked, and %s may still connect; repeat the command", i, len(sites), s.Name)
+				return &p
+			}
+		}
+		if len(s.Tokens) > 0 {
+			r.ChangeLog().Info("site revoked by request", "site", s.Name, "tokens", s.Tokens)
+		}
+	}
+	if slices.ContainsFunc(sites, func(s httpapi.RevokedSite) bool { return len(s.Tokens) > 0 }) {
+		_ = a.Member.Confirm(r.Context()) // the revocations are committed, and reach this member in any case
+	}
+	return nil
+}
+
+// selector has the words that select a site.
+type selector struct {
+	name       string
+	aliases    []string // the node ids and listed names of its devices
+	isNameOnly bool     // no pattern selects the site
+}
+
+// matchSites returns the indexes of the sites that an argument selects, and whether the argument is a name or
+// an alias instead of a pattern. Case is ignored. It returns ErrNotFound if nothing matches.
+func matchSites(sites []selector, arg string) (found []int, byName bool, err error) {
+	isArg := func(word string) bool { return strings.EqualFold(word, arg) }
+	i := slices.IndexFunc(sites, func(s selector) bool { return isArg(s.name) })
+	if i < 0 {
+		i = slices.IndexFunc(sites, func(s selector) bool { return slices.ContainsFunc(s.aliases, isArg) })
+	}
+	if i >= 0 {
+		return []int{i}, true, nil
+	}
+	pattern := strings.ToLower(arg)
+	if _, err := path.Match(pattern, ""); err != nil {
+		return nil, false, httpapi.Problemf(httpapi.ErrInvalid, "%.120q is not a valid pattern: want a name, or a pattern such as shop-*", arg)
+	}
+	for i, s := range sites {
+		if matches, _ := path.Match(pattern, strings.ToLower(s.name)); matches && !s.isNameOnly {
+			found = append(found, i)
+		}
+	}
+	if len(found) == 0 {
+		return nil, false, message.Errorf("%w: the network has no site %.120q; %s lists the sites, and a new site needs an invitation", httpapi.ErrNotFound, arg, message.RunOnMember("sites"))
+	}
+	return found, false, nil
 }

@@ -2,19 +2,25 @@ package fleet
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/membership"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/node/network/naming"
+	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/message"
+	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
 // TrackerConfig configures a Tracker. All fields are required.
@@ -179,4 +185,177 @@ func (t *Tracker) sharesHeartbeats() bool {
 		}
 	}
 	return true
+}
+
+// withCollectorNames names the collectors in the reports of sites, which refer to them by id.
+func (t *Tracker) withCollectorNames(sites []httpapi.Site, table fsm.Table) []httpapi.Site {
+	names := t.cfg.Names.CollectorsAmong(table, sites)
+	view := display.Viewer{
+		Place: t.cfg.Place,
+		Names: func() httpapi.CollectorNames { return names },
+		Table: func() fsm.Table { return table },
+	}.View()
+	for i := range sites {
+		view.Site(&sites[i])
+	}
+	return sites
+}
+
+const (
+	// sharePause is the shortest time between two requests that share sites with a raft member.
+	sharePause = 250 * time.Millisecond
+	// sharePausePerMember lengthens the pause for members outside raft, so that the leader sends them at
+	// most 100 requests a second.
+	sharePausePerMember = 10 * time.Millisecond
+)
+
+// sharePeer is a member to which this member sends its records of sites.
+type sharePeer struct {
+	http        string
+	nodeID      string
+	incarnation uint64 // a restarted member needs all records again
+	pause       time.Duration
+}
+
+// Loop saves the sites, and shares them with the members that sharePeers returns, until ctx ends.
+func (t *Tracker) Loop(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() {
+		t.book.SaveLoop(ctx, t.file(), func() string { return t.cfg.Identity.Get().NetworkID }, t.recordNames)
+	})
+	wg.Go(func() { t.cfg.Addresses.saveLoop(ctx) })
+	wg.Go(func() { t.announceLoop(ctx) })
+	running := map[sharePeer]context.CancelFunc{}
+	for {
+		raft := t.cfg.Raft.Changed()
+		gossip := t.cfg.Gossip.Changed()
+		members := t.cfg.Gossip.Members()
+		t.setEpoch(len(members))
+		wanted := t.sharePeers(members)
+		for peer, stop := range running {
+			if !wanted[peer] {
+				stop()
+				delete(running, peer)
+			}
+		}
+		for peer := range wanted {
+			if running[peer] == nil {
+				ctx, stop := context.WithCancel(ctx)
+				running[peer] = stop
+				send := func(ctx context.Context, records []httpapi.SiteRecord) error {
+					return t.cfg.Share(ctx, peer.http, records)
+				}
+				wg.Go(func() { t.book.ShareLoop(ctx, peer.pause, send) })
+				wg.Go(func() {
+					t.cfg.Addresses.copyLoop(ctx, func(records []httpapi.AddressRecord) error { return t.cfg.ShareAddresses(ctx, peer.http, records) })
+				})
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-raft:
+		case <-gossip:
+		}
+	}
+}
+
+// setEpoch records the current leader in the book.
+func (t *Tracker) setEpoch(members int) {
+	st := t.cfg.Raft.Status()
+	epoch := ""
+	slack := sharePause
+	if !st.Role.InRaft() {
+		leader, _ := t.cfg.Leader()
+		epoch = leader.NodeID
+		slack = followerSharePause(members)
+	} else if st.LeaderID != "" || st.Role == consensus.RoleLeader {
+		epoch = fmt.Sprint("term ", st.Term)
+	}
+	t.book.SetEpoch(epoch, 2*slack) // news passes through the distributor
+}
+
+func followerSharePause(members int) time.Duration {
+	return sharePause + (time.Duration(members) * sharePausePerMember).Truncate(time.Second)
+}
+
+// sharePeers returns the members to share the sites with. One member is the distributor: it sends to all others,
+// and they send only to it. The distributor is the leader. If there is no leader or it is too old, it is the
+// raft member with the lowest id.
+func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
+	self := t.cfg.Identity.Get().NodeID
+	var able []membership.Member
+	distributor := ""
+	for _, one := range members {
+		if !one.Reachable() || one.Level < fsm.LevelFleet {
+			continue
+		}
+		able = append(able, one)
+		if consensus.Role(one.Role).InRaft() && (distributor == "" || one.NodeID < distributor) {
+			distributor = one.NodeID
+		}
+	}
+	if leader, known := t.cfg.Leader(); known && leader.Level >= fsm.LevelFleet {
+		distributor = leader.NodeID
+	}
+	peers := map[sharePeer]bool{}
+	for _, one := range able {
+		involvesDistributor := distributor == self || distributor == one.NodeID
+		if one.NodeID == self || !involvesDistributor {
+			continue
+		}
+		peer := sharePeer{http: one.HTTP(), nodeID: one.NodeID, incarnation: one.Incarnation, pause: sharePause}
+		if !consensus.Role(one.Role).InRaft() {
+			peer.pause = followerSharePause(len(members))
+		}
+		peers[peer] = true
+	}
+	return peers
+}
+
+// maxBatchBytes keeps a request well below the limit for the body of an admin request.
+const maxBatchBytes = 256 << 10
+
+// ShareLoop sends all records to another member, and then their changes, until ctx ends. It pauses
+// between two requests, so that one request carries the changes of many sites. It repeats what a failed
+// request contained. The caller starts a new loop when that member restarts.
+func (b *Book) ShareLoop(ctx context.Context, pause time.Duration, send func(context.Context, []httpapi.SiteRecord) error) {
+	var sent uint64
+	var backoff retry.Backoff
+	for ctx.Err() == nil {
+		records, serial, changed := b.since(sent)
+		if err := sendInBatches(ctx, records, send); err != nil {
+			b.log.Debug("cannot share the sites with another member", "err", err)
+			await.Sleep(ctx, max(pause, backoff.Next(retry.Control)))
+			continue
+		}
+		backoff.Reset()
+		if sent = serial; len(records) > 0 {
+			await.Sleep(ctx, pause)
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
+	}
+}
+
+func sendInBatches(ctx context.Context, records []httpapi.SiteRecord, send func(context.Context, []httpapi.SiteRecord) error) error {
+	first, size := 0, 0
+	for i, r := range records {
+		encoded, err := json.Marshal(r)
+		if err != nil {
+			return err
+		}
+		if size += len(encoded); size < maxBatchBytes && i < len(records)-1 {
+			continue
+		}
+		if err := send(ctx, records[first:i+1]); err != nil {
+			return err
+		}
+		first = i + 1
+		size = 0
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,7 +26,7 @@ type Store struct {
 	speed         speed
 	stop          sync.Once     // for StopWaiting
 	bootstrapping atomic.Bool   // see Bootstrap
-	voteTerm      atomic.Uint64 // of the vote that raft is storing; see vote.go
+	voteTerm      atomic.Uint64 // of the vote that raft is storing; see storeVote
 }
 
 // New returns a Store that monitors d. It calls withdraw(true) when the node must leave raft, and
@@ -154,4 +155,71 @@ func (s *Store) mustDo(write func() error) error {
 		runtime.Goexit()
 	}
 	return nil
+}
+
+// Raft's persistVote stores a vote in two writes: first its term, and then its candidate. A crash between them would
+// leave the new term beside the candidate of an older vote. Raft repeats a stored vote without comparing the logs, so
+// that candidate could win with a log that lacks committed entries.
+//
+// The Store therefore reverses the two writes. A crash then leaves the new candidate beside an older term. That vote is
+// never repeated, because raft has stored the new current term before, and rejects requests for older terms.
+
+// The names under which raft stores its last vote.
+const (
+	keyVoteTerm      = "LastVoteTerm"
+	keyVoteCandidate = "LastVoteCand"
+)
+
+// storeVote writes a candidate, and then the term that SetUint64 has held back.
+func (s *Store) storeVote(candidate []byte) error {
+	if err := s.mustDo(func() error { return s.Disk.Set([]byte(keyVoteCandidate), candidate) }); err != nil {
+		return err
+	}
+	return s.mustDo(func() error { return s.Disk.SetUint64([]byte(keyVoteTerm), s.voteTerm.Load()) })
+}
+
+// slowSync is the duration of a sync from which a disk counts as slow. A change then takes 200 ms or more.
+const slowSync = 50 * time.Millisecond
+
+// speed judges a disk by the fastest of its last three writes, so a single stall does not count. The zero value is a
+// fast disk. It is safe for concurrent use.
+type speed struct {
+	mu     sync.Mutex
+	recent [3]time.Duration // of one sync; the newest is last
+	slow   time.Duration    // see Store.SlowSync
+}
+
+// timed returns a function that calls write, which makes the given number of syncs, and records its duration.
+func (s *speed) timed(syncs time.Duration, write func() error) func() error {
+	return func() error {
+		start := time.Now()
+		err := write()
+		if err == nil {
+			s.record(time.Since(start) / syncs)
+		}
+		return err
+	}
+}
+
+// record adds a measurement. The verdict ignores small changes, because members gossip it.
+func (s *speed) record(perSync time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	copy(s.recent[:], s.recent[1:])
+	s.recent[len(s.recent)-1] = perSync
+	fastest := slices.Min(s.recent[:])
+	hasChanged := fastest >= s.slow*3/2 || fastest <= s.slow*2/3
+	switch {
+	case fastest >= slowSync && hasChanged:
+		s.slow = fastest.Round(10 * time.Millisecond)
+	case hasChanged:
+		s.slow = 0
+	}
+}
+
+// SlowSync returns the approximate duration of the recent syncs if the disk is slow, and otherwise 0.
+func (s *Store) SlowSync() time.Duration {
+	s.speed.mu.Lock()
+	defer s.speed.mu.Unlock()
+	return s.speed.slow
 }

@@ -41,7 +41,7 @@ import (
 //
 // Three rules keep the argument true: ask only for the term after the stored one, describe only a log that is on disk,
 // and pass an early response to raft only as the result of raft's own request. Like raft itself, the argument assumes
-// that a stored vote was really cast; ../store/vote.go ensures that.
+// that a stored vote was really cast; storeVote in package store ensures that.
 
 // voteRequest asks one voter for its vote. Only the first call sends the request; all calls wait for its result.
 type voteRequest func() (raft.RequestVoteResponse, error)
