@@ -5,11 +5,13 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
+	"crypto/sha256"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -224,4 +226,97 @@ func readToken(text string) (Token, KeyID, *ecdsa.PublicKey, error) {
 		return Token{}, KeyID{}, nil, ErrToken
 	}
 	return p.token(id), id, public, nil
+}
+
+// maxCachedTokens is the capacity of the token cache. A network uses fewer tokens at a time.
+const maxCachedTokens = 10_000
+
+// tokenCache caches verified tokens by the hash of their text, because verifying a signature
+// costs as much as a small request. Invalid tokens are not cached, so an attacker cannot fill the
+// cache. The zero value is an empty cache. It is safe for concurrent use.
+type tokenCache struct {
+	mu sync.RWMutex
+	by map[tokenDigest]Token
+}
+
+func (c *tokenCache) get(sum tokenDigest) (Token, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	t, known := c.by[sum]
+	return t, known
+}
+
+func (c *tokenCache) put(sum tokenDigest, t Token) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.by == nil || len(c.by) >= maxCachedTokens {
+		c.by = make(map[tokenDigest]Token)
+	}
+	c.by[sum] = t
+}
+
+// tokenDigest identifies the text of a token. It is as secret as the token.
+type tokenDigest [16]byte
+
+// digestOf returns a token's digest. The prefix makes it differ from a checksum of the token file,
+// which deployment tools may log.
+func digestOf(text string) tokenDigest {
+	sum := sha256.Sum256([]byte("bucket-relay/1 short token " + text))
+	return tokenDigest(sum[:])
+}
+
+// shortPrefix marks the short form of a token. No JWT starts with it.
+const shortPrefix = "~"
+
+// ShortToken returns a form of a token that has 23 bytes instead of about 400. A node accepts it
+// while it has the token in its cache. It is as secret as the token.
+func ShortToken(text string) string {
+	sum := digestOf(text)
+	return shortPrefix + base64.RawURLEncoding.EncodeToString(sum[:])
+}
+
+func parseShortToken(text string) (sum tokenDigest, ok bool) {
+	encoded, ok := strings.CutPrefix(text, shortPrefix)
+	if !ok {
+		return sum, false
+	}
+	raw, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
+	if err != nil || len(raw) != len(sum) {
+		return sum, false
+	}
+	return tokenDigest(raw), true
+}
+
+// ErrNotRenewal is returned for a token that cannot take the place of a site's current token.
+var ErrNotRenewal = errors.New("the new token has another id or name than the current token")
+
+// CheckRenewal returns ErrToken or ErrNotRenewal unless next is a renewal of current. A member can thus change a
+// site's rights and its network key, but not its name.
+func CheckRenewal(current, next string) error {
+	old, _, _, err := readToken(current)
+	if err != nil {
+		return err
+	}
+	t, _, _, err := readToken(next)
+	if err != nil {
+		return err
+	}
+	if t.ID != old.ID || t.Holder != old.Holder {
+		return ErrNotRenewal
+	}
+	return nil
+}
+
+// TokenInEffect chooses between the token that an operator has configured and the last one from a member. The
+// renewed token wins unless it is not a renewal of the configured token, or has expired and does so earlier.
+// A site never returns to the network key that it has left, because that network key may be stolen.
+func TokenInEffect(configured, renewed string, now time.Time) string {
+	if CheckRenewal(configured, renewed) != nil {
+		return configured
+	}
+	first, _, _, _ := readToken(configured) // CheckRenewal has read both
+	if t, _, _, _ := readToken(renewed); t.Key == first.Key && now.After(t.Expires) && first.Expires.After(t.Expires) {
+		return configured
+	}
+	return renewed
 }
