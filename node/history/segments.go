@@ -302,3 +302,121 @@ func (s *segments) all() []segment {
 	defer s.mu.Unlock()
 	return slices.Clone(s.sorted)
 }
+
+const (
+	// sincePrefix and followsPrefix start the lines after a segment's header; see the package comment. They
+	// are not JSON, so that earlier releases skip them.
+	sincePrefix   = "# since "
+	followsPrefix = "# follows "
+	// expiryInterval is the time between two checks of the segments' ages.
+	expiryInterval = time.Hour
+	// maxSpan is the longest period that one segment covers if events expire. An event outlives its
+	// retention time by at most this period and two checks.
+	maxSpan = 24 * time.Hour
+)
+
+// preamble returns the first lines of the next segment, which continues where the last one ends.
+func (s *segments) preamble() string {
+	since := time.Now()
+	if info, err := os.Stat(s.path(s.newest.number)); err == nil && info.ModTime().Before(since) {
+		since = info.ModTime()
+	}
+	if next := s.latest.Add(time.Microsecond); next.After(since) && next.Before(time.Now()) { // a file's time is coarse
+		since = next
+	}
+	return fmt.Sprintf("%s%s%s\n%s%d\n", header, sincePrefix, formatTime(since), followsPrefix, s.newest.size)
+}
+
+// expire removes the segments whose last event is older than keep; 0 keeps them all. It starts a new
+// segment if there is none, to record when the history began, or if the last one is damaged or has old
+// events.
+func (s *segments) expire(now time.Time, keep time.Duration) error {
+	if s.count() == 0 || s.sealed {
+		return s.begin(0)
+	}
+	if keep == 0 {
+		return nil
+	}
+	if first := s.span(s.newest).first; !first.IsZero() && now.Sub(first) >= min(keep/minSegments, maxSpan) {
+		if err := s.begin(0); err != nil {
+			return err
+		}
+	}
+	for all := s.all(); len(all) > 1; all = all[1:] {
+		if info, err := os.Stat(s.path(all[0].number)); err == nil && now.Sub(info.ModTime()) <= keep {
+			break
+		}
+		if err := s.removeOldest(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// expire applies the retention time. Only the writer may call it.
+func (l *Log) expire() {
+	if err := l.files.expire(time.Now(), l.keep); err != nil && l.keep > 0 {
+		l.log.Warn("cannot remove expired events from the file history, will retry; check the disk of data_dir", "err", err)
+	}
+}
+
+// Flag files are empty files, which usually fit on a full disk. The package comment explains the first two.
+const (
+	firstFlag     = "first"
+	runningPrefix = "running-"
+	// droppedFlag replaces the flag file of a run that stopped before it could record a gap.
+	droppedFlag = runningPrefix + "dropped"
+)
+
+// bootID returns a text that changes when the machine restarts, or "" if the system has none.
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+}
+
+func (s *segments) createFlag(name string) error {
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(s.dir, name), nil, 0o600)
+}
+
+// flags returns the names of the flag files that exist.
+func (s *segments) flags() (names []string) {
+	entries, _ := os.ReadDir(s.dir) // Open has listed the directory, or it does not exist yet
+	for _, e := range entries {
+		if e.Name() == firstFlag || strings.HasPrefix(e.Name(), runningPrefix) {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// removeFlags removes the flag files that match.
+func (s *segments) removeFlags(match func(name string) bool) error {
+	var errs []error
+	for _, name := range s.flags() {
+		if !match(name) {
+			continue
+		}
+		if err := safepath.Remove(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// lossOfLastRun returns why the previous run may have lost its last events, or "" if it cannot have. A
+// killed process loses nothing that it has written, unless the machine has restarted since. boot is the current
+// boot id. If it is "", a restart cannot be ruled out.
+func (s *segments) lossOfLastRun(boot string) (cause string) {
+	for _, name := range s.flags() {
+		switch {
+		case name == droppedFlag:
+			return causeDropped
+		case name != firstFlag && (boot == "" || name != runningPrefix+boot):
+			cause = causePowerCut
+		}
+	}
+	return cause
+}

@@ -3,11 +3,15 @@ package status
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
+	"github.com/bucket-relay/bucket-relay/node/sending"
 )
 
 const (
@@ -175,4 +179,98 @@ func (r *Recorder) ratesLocked() []httpapi.ActivityRate {
 			cmp.Compare(a.Cluster, b.Cluster), cmp.Compare(a.Collector, b.Collector))
 	})
 	return rates
+}
+
+// speedReadings is the number of readings that a speed averages.
+const speedReadings = 2
+
+// byteCounters holds the traffic of each outbox and inbox since it was opened, by path. Unlike the counters of
+// deliveries, these grow inside a large file.
+type byteCounters struct{ out, in map[string]int64 }
+
+func readByteCounters(outboxes []sending.Status, inboxes []receiving.Status) byteCounters {
+	c := byteCounters{out: map[string]int64{}, in: map[string]int64{}}
+	for _, s := range outboxes {
+		if s.Account != nil {
+			c.out[s.Path] = s.Account.TrafficBytes
+		}
+	}
+	for _, s := range inboxes {
+		c.in[s.Collector.Spool] = s.Stats.StagedBytes
+	}
+	return c
+}
+
+// increase sums the growth of counters. A counter that has decreased belongs to a reopened spool.
+func increase(before, after map[string]int64) (sum uint64) {
+	for path, total := range after {
+		if total >= before[path] {
+			total -= before[path]
+		}
+		sum += uint64(total)
+	}
+	return sum
+}
+
+func (r *Recorder) speedLocked() *httpapi.Speed {
+	var sum reading
+	for _, one := range r.readings[max(0, len(r.readings)-speedReadings):] {
+		sum.seconds += one.seconds
+		sum.outBytes += one.outBytes
+		sum.inBytes += one.inBytes
+	}
+	if sum.seconds <= 0 {
+		return &httpapi.Speed{}
+	}
+	return &httpapi.Speed{OutBytesPerS: float64(sum.outBytes) / sum.seconds, InBytesPerS: float64(sum.inBytes) / sum.seconds}
+}
+
+// maxSources limits the senders that one reading counts. Without a network key, a sender can state any
+// node id. Files of further senders count only in the rate of their inbox.
+const maxSources = 1 << 14
+
+// source identifies the files from one sender into one inbox.
+type source struct{ collector, node, site string }
+
+// CountArrival counts a published file for the rate of its sender.
+func (r *Recorder) CountArrival(a receiving.Arrival) {
+	key := source{a.Collector, a.Node, a.Site}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if sum, known := r.arrived[key]; known || len(r.arrived) < maxSources {
+		r.arrived[key] = amount{sum.files + 1, sum.bytes + uint64(max(0, a.Bytes))}
+	}
+}
+
+// senderRatesLocked never returns nil, which would mean that the node does not measure these rates.
+func (r *Recorder) senderRatesLocked() []httpapi.SenderRate {
+	seconds := 0.0
+	sums := map[source]amount{}
+	for _, one := range r.readings {
+		seconds += one.seconds
+		for key, a := range one.arrived {
+			sums[key] = amount{sums[key].files + a.files, sums[key].bytes + a.bytes}
+		}
+	}
+	rates := make([]httpapi.SenderRate, 0, len(sums))
+	for key, a := range sums {
+		rates = append(rates, httpapi.SenderRate{
+			Collector: key.collector,
+			Node:      key.node,
+			Site:      key.site,
+			FilesPerS: float64(a.files) / seconds,
+			BytesPerS: float64(a.bytes) / seconds,
+		})
+	}
+	slices.SortFunc(rates, func(a, b httpapi.SenderRate) int {
+		return cmp.Or(cmp.Compare(a.Collector, b.Collector), cmp.Compare(a.Site, b.Site), cmp.Compare(a.Node, b.Node))
+	})
+	return rates
+}
+
+// Handlers returns the handler of the admin API for the node's traffic.
+func (r *Recorder) Handlers() admin.Handlers {
+	return admin.Handlers{"GET /v1/activity": func(w http.ResponseWriter, _ *admin.Request) error {
+		return admin.WriteJSON(w, r.Activity())
+	}}
 }

@@ -3,12 +3,14 @@ package status
 import (
 	"context"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/receiving"
 )
 
 // spoolsWith returns an outbox that has delivered n files of 100 bytes, and an inbox that has
@@ -93,5 +95,45 @@ func TestSamplesStaySortedWhenTheClockIsSetBack(t *testing.T) {
 	}
 	if s := r.Activity().Samples; len(s) != 2 || !s[0].Start.Before(s[1].Start) {
 		t.Errorf("samples: %+v", s)
+	}
+}
+
+func TestBytesOfAReopenedSpoolCountOnce(t *testing.T) {
+	t.Parallel()
+	before := map[string]int64{"running": 10, "reopened": 500, "closed": 7}
+	if got := increase(before, map[string]int64{"running": 11, "reopened": 20, "new": 300}); got != 321 {
+		t.Errorf("got %d bytes", got)
+	}
+}
+
+func TestRatesBySenderCoverTheLastMinute(t *testing.T) {
+	t.Parallel()
+	r := NewRecorder()
+	for range rateReadings {
+		for range int(Interval.Seconds()) {
+			r.CountArrival(receiving.Arrival{Collector: "sales", Node: "id1", Site: "shop-1", Bytes: 100})
+		}
+		r.record(r.last.Add(Interval), nil, 0, byteCounters{})
+	}
+	want := []httpapi.SenderRate{{Collector: "sales", Node: "id1", Site: "shop-1", FilesPerS: 1, BytesPerS: 100}}
+	if got := r.Activity().Senders; !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	for range rateReadings {
+		r.record(r.last.Add(Interval), nil, 0, byteCounters{})
+	}
+	if got := r.Activity().Senders; got == nil || len(got) > 0 {
+		t.Errorf("after an idle minute: %#v", got)
+	}
+}
+
+func TestCountedSendersAreLimited(t *testing.T) {
+	t.Parallel()
+	r := NewRecorder()
+	for i := range maxSources + 1 {
+		r.CountArrival(receiving.Arrival{Node: strconv.Itoa(i)})
+	}
+	if len(r.arrived) != maxSources {
+		t.Errorf("%d senders are counted", len(r.arrived))
 	}
 }
