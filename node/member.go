@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network/generation"
 	"github.com/bucket-relay/bucket-relay/node/sending/restored"
 	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
+	"github.com/bucket-relay/bucket-relay/node/status/notify"
 )
 
 // This file connects the parts that only a member has. They are looked up at each use, because the admin API and the
@@ -144,4 +145,14 @@ func (n *Node) recordTransfers(events []history.Event) {
 			m.Sites().RecordTransfer(e.Peer, time.Time{}, at)
 		}
 	}
+}
+
+// reachableMembers implements notify.Config.Peers.
+func (n *Node) reachableMembers() (peers []notify.Peer) {
+	for _, other := range n.network.OtherMembers() {
+		if other.Client != nil && !other.Lost {
+			peers = append(peers, notify.Peer{Name: other.Name, Notified: other.Client.Notified})
+		}
+	}
+	return peers
 }
