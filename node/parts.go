@@ -35,7 +35,28 @@ import (
 // openParts creates and locks the data directory and increments the start count. It then constructs
 // each part with the state that an earlier run saved. The outboxes come last, because closeAll
 // takes a non-nil n.outboxes to mean that all these parts exist.
-func (n *Node) openParts() (err error) {
+func (n *Node) openParts() error {
+	if err := n.lockDataDir(); err != nil {
+		return err
+	}
+	if err := n.openCredentials(); err != nil {
+		return err
+	}
+	if err := n.newNetwork(); err != nil {
+		return err
+	}
+	n.openHistory()
+	if err := n.openMounts(); err != nil {
+		return err
+	}
+	if err := n.newInboxes(); err != nil {
+		return err
+	}
+	return n.newOutboxes()
+}
+
+// lockDataDir creates the data directory, and locks it against a second process.
+func (n *Node) lockDataDir() (err error) {
 	dir := n.cfg.DataDir
 	if err := safepath.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
@@ -44,6 +65,12 @@ func (n *Node) openParts() (err error) {
 	if err != nil {
 		return spool.ErrorAt("data_dir", dir, err)
 	}
+	return nil
+}
+
+// openCredentials opens the identity and access control, and applies the rights of the node's token to the
+// configuration. The node id is final only after this step, because access.Open sets the id of a client node.
+func (n *Node) openCredentials() (err error) {
 	n.id, err = n.openIdentity()
 	if err != nil {
 		return err
@@ -54,7 +81,12 @@ func (n *Node) openParts() (err error) {
 	}
 	n.cfg = n.withRights(n.cfg)
 	n.inForce = n.cfg
-	nodeID := n.id.Get().NodeID // only now, because access.Open sets the id of a client node
+	return nil
+}
+
+// newNetwork constructs the network and both ends of the tunnels: a site's tunnels and a member's gateway.
+func (n *Node) newNetwork() (err error) {
+	nodeID := n.id.Get().NodeID
 	outgoing := n.access.Outgoing()
 	outgoing.Route, err = proxy.Route(string(n.cfg.Network.Proxy))
 	if err != nil {
@@ -84,12 +116,12 @@ func (n *Node) openParts() (err error) {
 		Access:   n.access,
 		Outgoing: outgoing,
 	})
-	listen := n.tunnels.Listen
-	toCollectors := n.tunnels.ToCollectors()
-	if n.cfg.Kind() == config.KindMember {
-		listen = n.gateway.Listen
-		toCollectors = n.gateway.ToCollectors()
-	}
+	return nil
+}
+
+// openHistory opens the file history. If that fails, the node runs without it.
+func (n *Node) openHistory() {
+	dir := n.cfg.DataDir
 	usable := func() int64 { return diskguard.SpaceAt(dir).UsableBytes() }
 	n.history, n.historyErr = history.Open(history.Config{
 		Dir:        filepath.Join(dir, datadir.HistoryDir),
@@ -105,19 +137,32 @@ func (n *Node) openParts() (err error) {
 		n.log.Warn("cannot open the file history; trace shows only the current locations of files", "err", n.historyErr)
 	}
 	n.network.Collectors.OnSuccession(n.history.Succeed)
-	n.mounts, err = diskguard.OpenMounts(dir)
+}
+
+// openMounts reads the mount records, and prepares the checks of directories that inboxes and outboxes share.
+func (n *Node) openMounts() (err error) {
+	n.mounts, err = diskguard.OpenMounts(n.cfg.DataDir)
 	if err != nil {
 		return err
 	}
 	n.markDirectories()
 	n.own = disk.NewOwn(n.cfg.OwnPaths())
+	return nil
+}
+
+// newInboxes constructs the receiving role, with the recorder of traffic and a worker's cache. It opens no inbox yet.
+func (n *Node) newInboxes() (err error) {
+	listen := n.tunnels.Listen
+	if n.cfg.Kind() == config.KindMember {
+		listen = n.gateway.Listen
+	}
 	n.activity = status.NewRecorder()
 	n.cache = n.newCache()
 	n.inboxes, err = receiving.New(n.life, receiving.Config{
 		Machine:        n.env.Machine,
-		DataDir:        dir,
+		DataDir:        n.cfg.DataDir,
 		Backlog:        n.id.Backlog(),
-		NodeID:         nodeID,
+		NodeID:         n.id.Get().NodeID,
 		NetworkID:      n.network.ID,
 		Network:        n.network.Collectors,
 		Guard:          n.access.Guard(),
@@ -142,13 +187,19 @@ func (n *Node) openParts() (err error) {
 		HeldJobs:       n.heldJobs,
 		Pause:          func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
 	})
-	if err != nil {
-		return err
+	return err
+}
+
+// newOutboxes constructs the sending role. It opens no outbox yet.
+func (n *Node) newOutboxes() (err error) {
+	toCollectors := n.tunnels.ToCollectors()
+	if n.cfg.Kind() == config.KindMember {
+		toCollectors = n.gateway.ToCollectors()
 	}
 	n.outboxes, err = sending.New(n.life, n.withJobs(sending.Config{
 		Outboxes:       n.cfg.Uploaders,
-		DataDir:        dir,
-		NodeID:         nodeID,
+		DataDir:        n.cfg.DataDir,
+		NodeID:         n.id.Get().NodeID,
 		NodeName:       n.cfg.Name,
 		Network:        n.network,
 		NodeNames:      n.network.Names().PresentNodes,
