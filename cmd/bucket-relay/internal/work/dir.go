@@ -19,6 +19,9 @@ import (
 // dirPrefix begins the name of a worker's directory. The id of the invitation's token follows it.
 const dirPrefix = "bucket-relay-work-"
 
+// tokenFile holds the invitation's token. A worker writes it at every start.
+const tokenFile = "token"
+
 // dir is a worker's private directory, which the worker has locked.
 type dir struct {
 	path      string
@@ -30,6 +33,7 @@ type dir struct {
 func (d *dir) data() string   { return filepath.Join(d.path, "data") }
 func (d *dir) inbox() string  { return filepath.Join(d.path, "jobs") }
 func (d *dir) outbox() string { return filepath.Join(d.path, "results") }
+func (d *dir) token() string  { return filepath.Join(d.path, tokenFile) }
 
 // defaultParents returns the places for a worker's directory. /tmp comes last, because it is often in memory.
 func defaultParents() []string {

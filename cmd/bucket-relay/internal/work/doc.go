@@ -1,6 +1,6 @@
 // Package work runs a site and an `each` in one process, as a worker that may vanish.
 //
-// [Run] composes parts that exist on their own. It writes a site's configuration into a private directory, opens a node,
+// [Run] composes parts that exist on their own. It builds a site's configuration, opens a node in a private directory,
 // and runs package each on the node's inbox. The senders retain every job until its results have arrived, so the
 // directory needs no lasting disk. Package spool/connector/cache carries their word from the node to the runner.
 //

@@ -75,7 +75,7 @@ func Dirs(parent string, inv setup.Invitation) (paths []string) {
 // directory's lock, because a starting worker would then skip that directory.
 func HasStartedSince(cfg Config, t time.Time) bool {
 	for _, path := range Dirs(cfg.Dir, cfg.Invitation) {
-		if info, err := os.Stat(filepath.Join(path, "config.yaml")); err == nil && info.ModTime().After(t) {
+		if info, err := os.Stat(filepath.Join(path, tokenFile)); err == nil && info.ModTime().After(t) {
 			return true
 		}
 	}

@@ -2,10 +2,8 @@ package work
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -21,53 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
-// siteFile is the configuration of a worker's node. JSON is valid YAML.
-type siteFile struct {
-	Name       string       `json:"name"`
-	DataDir    string       `json:"data_dir"`
-	HTTP       string       `json:"http"`
-	Network    siteNetwork  `json:"network"`
-	Collectors []siteInbox  `json:"collectors"`
-	Uploaders  []siteOutbox `json:"uploaders,omitempty"`
-}
-
-type siteNetwork struct {
-	Servers   []string `json:"servers"`
-	TokenFile string   `json:"token_file"`
-	Tunnel    bool     `json:"tunnel"`
-	Heartbeat string   `json:"heartbeat"`
-	Proxy     string   `json:"proxy,omitempty"`
-}
-
-type siteInbox struct {
-	Cluster        string `json:"cluster"`
-	Spool          string `json:"spool"`
-	Worker         bool   `json:"worker"`
-	MaxUnfinished  string `json:"max_unfinished"`
-	Subdirectories bool   `json:"subdirectories"`
-}
-
-type siteOutbox struct {
-	Spool          string     `json:"spool"`
-	NextHop        []siteRule `json:"nexthop"`
-	Subdirectories bool       `json:"subdirectories"`
-	Ready          string     `json:"ready"`
-	FinalNames     string     `json:"final_names"`
-}
-
-type siteRule struct {
-	Match   string `json:"match"`
-	Cluster string `json:"cluster"`
-}
-
-// heartbeat is shorter than a site's default, so that the members soon notice that a worker has vanished.
-const heartbeat = "10s"
-
-// historyBytes is the least that a node allows. The senders have the lasting history, and a worker's directory must not
-// grow with the number of jobs.
-const historyBytes = 1e6
-
-// prepareDir returns a directory with the configuration of the worker's node. It uses the first parent that is suitable.
+// prepareDir returns a directory and the configuration of the worker's node. It uses the first parent that is suitable.
 func prepareDir(cfg Config, servers []string) (*dir, config.Config, error) {
 	_, token, err := keyring.FromToken(cfg.Invitation.Token)
 	if err != nil {
@@ -103,7 +55,7 @@ func prepareDirIn(parent, tokenID string, cfg Config, servers []string) (*dir, c
 	return nil, site, errors.Join(err, d.remove())
 }
 
-// configure writes and loads the node's configuration, and tests the file system.
+// configure stores the token, builds the node's configuration, and tests the file system.
 func configure(d *dir, cfg Config, servers []string) (none config.Config, _ error) {
 	if inbox.CheckTags(d.inbox()) != nil {
 		return none, errors.New("its file system has no extended attributes")
@@ -113,43 +65,27 @@ func configure(d *dir, cfg Config, servers []string) (none config.Config, _ erro
 	if err != nil {
 		return none, err
 	}
-	file := siteFile{
-		Name:    fsm.WorkerName(inv.Name, nodeID),
-		DataDir: d.data(),
-		HTTP:    "127.0.0.1:0",
-		Network: siteNetwork{
-			Servers:   servers,
-			TokenFile: filepath.Join(d.path, "token"),
-			Tunnel:    true,
-			Heartbeat: heartbeat,
-			Proxy:     cfg.Proxy,
-		},
-		Collectors: []siteInbox{{Cluster: inv.Collect[0], Spool: d.inbox(), Worker: true, MaxUnfinished: "auto", Subdirectories: true}},
-	}
-	for _, cluster := range inv.Send { // a result is complete when it appears, whatever its name
-		file.Uploaders = append(file.Uploaders, siteOutbox{
-			Spool:          d.outbox(),
-			NextHop:        []siteRule{{Cluster: cluster}},
-			Subdirectories: true,
-			Ready:          "rename",
-			FinalNames:     ".",
-		})
-	}
-	text, _ := json.MarshalIndent(file, "", "  ") // strings always encode
-	path := filepath.Join(d.path, "config.yaml")
-	if err := errors.Join(datadir.WriteSecret(file.Network.TokenFile, inv.Token), datadir.WriteSecret(path, string(text))); err != nil {
+	if err := datadir.WriteSecret(d.token(), inv.Token); err != nil {
 		return none, err
 	}
-	site, err := config.Load(path, func(string) string { return "" }, config.Overrides{})
-	if problems, ok := errors.AsType[config.Problems](err); ok { // their positions and remedies concern a generated file
+	site, err := config.WorkerSite{
+		Name:      fsm.WorkerName(inv.Name, nodeID),
+		DataDir:   d.data(),
+		TokenFile: d.token(),
+		Servers:   servers,
+		Proxy:     cfg.Proxy,
+		Inbox:     d.inbox(),
+		Collect:   inv.Collect[0],
+		Tries:     cfg.Each.Tries,
+		Outbox:    d.outbox(),
+		Send:      inv.Send,
+	}.Config()
+	if problems, ok := errors.AsType[config.Problems](err); ok { // their remedies concern a configuration file
 		return none, errors.New(problems[0].Message)
 	}
 	if err != nil {
 		return none, err
 	}
-	site.Log.HistoryBytes = historyBytes
-	site.Collectors[0].IsOfWork = true
-	site.Collectors[0].Tries = cfg.Each.Tries
 	if problems := (preflight.Check{Config: site}).ProbeSpools(func(config.SpoolProbe) bool { return true }); len(problems) > 0 {
 		return none, errors.New(problems[0].Message)
 	}
