@@ -155,3 +155,6 @@ func (c *Change) AffectedInstances() (all []string) {
 	}
 	return all
 }
+
+// ArgumentsInOptions returns the non-empty arguments in the options file of a unit of each or fetch.
+func ArgumentsInOptions(options string) []string { return arguments(options) }

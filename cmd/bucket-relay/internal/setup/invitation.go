@@ -6,12 +6,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
@@ -198,4 +202,86 @@ func (inv Invitation) isComplete() bool {
 	}
 	_, _, err := keyring.FromToken(inv.Token)
 	return err == nil && inv.Alarms.IsZero()
+}
+
+// MaxSeeds limits the gossip addresses in an invitation. A new member needs only one to be reachable.
+const MaxSeeds = 5
+
+// SeedOf returns a member's gossip address. It prefers the advertised name to the current IP address.
+func SeedOf(m httpapi.Member) string {
+	host, _, hostErr := net.SplitHostPort(m.Raft)
+	_, port, portErr := net.SplitHostPort(m.Address)
+	if hostErr != nil || portErr != nil {
+		return m.Address
+	}
+	return net.JoinHostPort(host, port)
+}
+
+// maxFallbacks limits the IP addresses of a server in an invitation.
+const maxFallbacks = 8
+
+// Addresses lists the addresses of a machine. Package httpapi/dial describes the methods.
+type Addresses interface {
+	Addrs() []netip.Addr
+	DefaultAddr() (netip.Addr, error)
+}
+
+// LocalFallbacks returns this machine's URLs by IP address, if a server has its host name. Often only
+// the machine itself can resolve that name. The address of the default route comes first, as in gossip.
+func LocalFallbacks(servers []string, machine Addresses) map[string][]string {
+	hostname, _ := os.Hostname() // an empty name matches no server
+	addresses := machine.Addrs() // the name may work without them
+	if first, err := machine.DefaultAddr(); err == nil {
+		addresses = slices.Insert(slices.DeleteFunc(addresses, func(ip netip.Addr) bool { return ip == first }), 0, first)
+	}
+	fallbacks := map[string][]string{}
+	for _, server := range servers {
+		host, port, err := net.SplitHostPort(strings.TrimPrefix(server, "https://"))
+		if err != nil || host != hostname {
+			continue
+		}
+		var v4, v6 []string // IPv6 addresses are often temporary, so they come last
+		for _, ip := range addresses {
+			if !ip.IsGlobalUnicast() {
+				continue
+			}
+			if url := "https://" + net.JoinHostPort(ip.String(), port); ip.Is4() {
+				v4 = append(v4, url)
+			} else {
+				v6 = append(v6, url)
+			}
+		}
+		fallbacks[server] = append(v4, v6...)[:min(len(v4)+len(v6), maxFallbacks)]
+	}
+	return fallbacks
+}
+
+// MaxServers is how many servers the example configuration lists. A client needs only one to be
+// reachable.
+const MaxServers = 3
+
+// NamedClusters returns the clusters in order, without duplicates and without the wildcard.
+func NamedClusters(clusters []string) []string {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(clusters))), func(name string) bool { return name == "*" })
+}
+
+// ClusterScopes returns the scopes of a token that may send to and collect for the given clusters.
+func ClusterScopes(send, collect []string) (scopes []string) {
+	for _, cluster := range send {
+		scopes = append(scopes, keyring.ScopeSend+cluster)
+	}
+	for _, cluster := range collect {
+		scopes = append(scopes, keyring.ScopeCollect+cluster)
+	}
+	return scopes
+}
+
+// ClustersIn returns the clusters of the scopes of one kind, such as keyring.ScopeSend.
+func ClustersIn(scopes []string, kind string) (clusters []string) {
+	for _, scope := range scopes {
+		if cluster, ok := strings.CutPrefix(scope, kind); ok {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return clusters
 }

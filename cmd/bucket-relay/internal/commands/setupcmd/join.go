@@ -5,10 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -198,4 +204,109 @@ func checkJoinFlags(cmd *cobra.Command, inv setup.Invitation, renew bool) error 
 		}
 	}
 	return nil
+}
+
+// invitedRisks describes the directories that the invitation chose and the operator must confirm: those outside
+// the base directory, and inboxes that are in use. Even a new directory can be one that the system reads, such as
+// a systemd drop-in directory.
+func invitedRisks(p setup.Plan, f *spoolFlags) (risks []string) {
+	base, _ := setup.ResolveDir(p.Dir) // after an error, every directory counts as outside
+	isOutside := func(s setup.Spool) bool {
+		relative, err := filepath.Rel(base, s.Path)
+		return err != nil || !filepath.IsLocal(relative)
+	}
+	for _, s := range withoutNamed(p.SendDirs, f.send) {
+		if isOutside(s) {
+			risks = append(risks, fmt.Sprintf("The invitation moves every file in %s, which is outside %s, to other machines; to choose another directory, add --send %s=DIRECTORY.", s.Path, p.Dir, s.Cluster))
+		}
+	}
+	for _, s := range withoutNamed(p.CollectDirs, f.collect) {
+		var reasons []string
+		if entries, _ := os.ReadDir(s.Path); len(entries) > 0 { // Apply reports an unreadable directory
+			reasons = append(reasons, "not empty")
+		}
+		if isOutside(s) {
+			reasons = append(reasons, "outside "+p.Dir)
+		}
+		if len(reasons) > 0 {
+			risks = append(risks, fmt.Sprintf("The invitation lets other machines add files to %s, which is %s; to choose another directory, add --collect %s=DIRECTORY.", s.Path, strings.Join(reasons, " and "), s.Cluster))
+		}
+	}
+	return risks
+}
+
+// withoutNamed omits the directories that the values of --send or --collect have chosen.
+func withoutNamed(dirs []setup.Spool, values []string) []setup.Spool {
+	return slices.DeleteFunc(slices.Clone(dirs), func(s setup.Spool) bool {
+		return slices.ContainsFunc(values, func(value string) bool { return strings.HasPrefix(value, s.Cluster+"=") })
+	})
+}
+
+// explainOtherNode adds the choices to an error about a machine whose node has another name than the invitation.
+func explainOtherNode(err error, p setup.Plan) error {
+	previous := console.Printable(p.OtherNode())
+	advice := fmt.Sprintf("If this machine is a copy of %s, or you no longer need that node, add --force: %s gets an identity of its own, and no file is deleted", previous, p.Name)
+	if p.HasKeyOf(p.State()) && p.NetworkID == "" {
+		advice += fmt.Sprintf(".\nTo keep %s instead, give init that name, or no name", previous)
+	}
+	if !p.IsMember() {
+		advice += fmt.Sprintf(".\nTo rename %s instead, change the setting name in its configuration, and use --renew", previous)
+	}
+	return fmt.Errorf("%w; nothing was changed\n%s", err, advice)
+}
+
+// checkSuccession keeps the join of a copied machine from losing its directories, or from creating a second site.
+func (m *machine) checkSuccession(w io.Writer, p setup.Plan) error {
+	if p.Existing != setup.Replace {
+		return nil
+	}
+	if p.NewIdentity && p.HasUsedInvitation() {
+		return fmt.Errorf("%s has already become a new node with this invitation; nothing was changed\n"+
+			"To change its configuration, use --force instead of --new-identity. Another identity needs a new invitation", p.Name)
+	}
+	dropped := console.Printable(strings.Join(p.DroppedDirs(), ", "))
+	if dropped == "" {
+		return nil
+	}
+	if !m.force {
+		return fmt.Errorf("the new configuration would no longer use %s; nothing was changed\n"+
+			"Repeat the flags of the first join, such as --send CLUSTER=DIRECTORY, or add --force to stop using these directories", dropped)
+	}
+	fmt.Fprintf(w, "warning: the new configuration no longer uses %s\n", dropped)
+	return nil
+}
+
+// noteSuccession says what becomes of the state that an earlier node has left on the machine.
+func noteSuccession(w io.Writer, name string, s setup.Succession) {
+	previous := "the previous node"
+	if s.Previous != name {
+		previous = cmp.Or(console.Printable(s.Previous), previous)
+	}
+	list := func(paths []string) string { return console.Printable(strings.Join(paths, ", ")) }
+	if s.SetAside != "" {
+		fmt.Fprintf(w, "note: %s is a new node; its first start moves the identity and state of %s to %s\n", name, previous, console.Printable(s.SetAside))
+	}
+	if len(s.Renewed) > 0 {
+		fmt.Fprintf(w, "note: these directories of %s keep their files, and get new identities: %s\n", previous, list(s.Renewed))
+		fmt.Fprintf(w, "note: %s sends any file that is still in an outbox, even if %s has sent it too\n", name, previous)
+	}
+	queued := console.Count(s.Queued, "queued file", "queued files")
+	if s.Queued > 0 && len(s.Renewed) > 0 {
+		fmt.Fprintf(w, "warning: %s has left %s, which %s will send in its own name, flagged as possible duplicates\n", previous, queued, name)
+	} else if s.Queued > 0 {
+		fmt.Fprintf(w, "warning: %s has left %s for inboxes of the previous network; see 'bucket-relay queue ls' after the start\n", previous, queued)
+	}
+	if len(s.Recorded) > 0 {
+		fmt.Fprintf(w, "note: the record of %s stays, so the files that %s has sent or skipped do not count as new\n", list(s.Recorded), previous)
+	}
+	if len(s.Unknown) > 0 {
+		fmt.Fprintf(w, "warning: %s keeps the identity that a node with an unknown name has left in %s; unless that node was %[1]s, repeat the command with --new-identity\n", name, list(s.Unknown))
+	}
+	if s.IsRenamed {
+		fmt.Fprintf(w, "warning: %s is renamed to %s, and keeps its identity; if this machine is a copy of %[1]s, run 'bucket-relay join FILE --new-identity' instead\n", previous, name)
+		fmt.Fprintf(w, "note: the invitation for %s stays valid until you revoke it with 'bucket-relay sites revoke' on a member\n", previous)
+	}
+	if s.KeepsNetwork {
+		fmt.Fprintln(w, "warning: the data directory still has the state of the previous network; to set it aside, configure this machine with --force")
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
@@ -43,5 +44,18 @@ func TestUnitsKeepTheSharedMemoryOfTheirUser(t *testing.T) {
 		if unit, err := os.ReadFile("../../../../deploy/" + name + ".service"); err != nil || removes.Match(unit) {
 			t.Errorf("%s: setting %q, error %v", name, removes.Find(unit), err)
 		}
+	}
+}
+
+const unlistedID = 70123
+
+func TestServiceDoesNotRunAsAnIDWithoutAnAccount(t *testing.T) {
+	top := t.TempDir()
+	p := sitePlan(top)
+	p.Owner, p.DropIn = userdb.ByID(unlistedID), top+"/units/bucket-relay.service.d/50-setup.conf"
+	c, err := p.change()
+	mustSucceed(t, err)
+	if _, err := c.changedDropIns(); err == nil || !strings.Contains(err.Error(), "useradd --no-create-home --uid 70123") {
+		t.Errorf("got %v, want a remedy", err)
 	}
 }
