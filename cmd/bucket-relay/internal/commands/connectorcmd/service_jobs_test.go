@@ -5,7 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 func TestServiceOfEachChecksItsInbox(t *testing.T) {
@@ -22,6 +24,41 @@ func TestServiceOfEachChecksItsInbox(t *testing.T) {
 	} {
 		if got := fmt.Sprint(checkInbox(node, dir, true)); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", dir, got, want)
+		}
+	}
+}
+
+func TestServiceOfEachSuggestsWorkerOnlyWhereItHelps(t *testing.T) {
+	clusters := map[string]httpapi.Cluster{"jobs": {Mode: "one"}, "copies": {Mode: "all"}}
+	inboxes := []config.Collector{
+		{Cluster: "jobs", Spool: "/x/plain"},
+		{Cluster: "jobs", Spool: "/x/worker", Worker: true},
+		{Cluster: "jobs", Spool: "/x/numbered", Numbered: true},
+		{Cluster: "jobs", Spool: "/x/replace", OnConflict: "replace"},
+		{Cluster: "copies", Spool: "/x/all"},
+	}
+	for _, col := range inboxes {
+		got := fmt.Sprint(suggestWorker(inboxes, col.Spool, clusters))
+		if strings.Contains(got, ",worker") != (col.Spool == "/x/plain") {
+			t.Errorf("%s: got %s", col.Spool, got)
+		}
+	}
+}
+
+func TestServiceThatWouldSkipSubdirectoriesGetsANote(t *testing.T) {
+	dir := t.TempDir()
+	for _, c := range []struct {
+		inbox   config.Collector
+		cfg     each.Config
+		hasNote bool
+	}{
+		{config.Collector{Spool: dir, Subdirectories: true}, each.Config{}, true},
+		{config.Collector{Spool: dir, Subdirectories: true}, each.Config{Subdirectories: true}, false},
+		{config.Collector{Spool: dir, BySender: true}, each.Config{}, false},
+		{config.Collector{Spool: dir}, each.Config{}, false},
+	} {
+		if got := suggestSubdirectories([]config.Collector{c.inbox}, dir, c.cfg); (got != nil) != c.hasNote {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }

@@ -13,9 +13,11 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // NewSites returns the command sites.
@@ -151,4 +153,135 @@ func revokeHint(c *cli.Call, sites []httpapi.Site, name string) string {
 		return fmt.Sprintf("; to lock it out, run %s", c.Suggest("sites", "revoke", sites[i].Name))
 	}
 	return fmt.Sprintf("; unless you have done so, revoke its token with %s", c.Suggest("token", "revoke", sites[i].Token))
+}
+
+// printAccounts lists the copied directories of sites, and the outboxes that are not empty. Unfinished directories come
+// first. all is the command that lists every directory.
+func printAccounts(w io.Writer, sites []httpapi.Site, all string) {
+	const maxLines = 20
+	var unfinished, finished []string
+	for _, site := range sites {
+		for _, s := range site.Spools {
+			switch a := s.Account; {
+			case a == nil:
+			case a.ToGo+a.Failed > 0:
+				unfinished = append(unfinished, accountText(site, s))
+			case s.Copy != nil, countLeftOut(site, s) > 0:
+				finished = append(finished, accountText(site, s))
+			}
+		}
+	}
+	lines := slices.Concat(unfinished, finished)
+	if len(lines) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "directories, as of each site's last report:")
+	for _, line := range lines[:min(len(lines), maxLines)] {
+		fmt.Fprintln(w, "  "+line)
+	}
+	if len(lines) > maxLines {
+		fmt.Fprintf(w, "  and %d more; %s lists all\n", len(lines)-maxLines, all)
+	}
+}
+
+func accountText(site httpapi.Site, s httpapi.Spool) string {
+	text := console.Printable(s.Name+" on "+site.Name) + ": " + view.Progress(*s.Account, s.Copy != nil)
+	if n := countLeftOut(site, s); n > 0 {
+		text += fmt.Sprintf("; %d left out", n)
+	}
+	return text
+}
+
+// countLeftOut counts the entries that an outbox does not send. It omits the empty directories of a worker, which its
+// sent results have left behind.
+func countLeftOut(site httpapi.Site, s httpapi.Spool) int {
+	n := s.Account.LeftOut
+	for _, l := range s.LeftOut {
+		if site.WorkerOf != "" && l.Kind == "empty-directory" {
+			n -= l.Entries
+		}
+	}
+	return n
+}
+
+// printRightsNotes explains the column RIGHTS, missing redundancy, wrong clocks and names with a suffix below a list of sites.
+func printRightsNotes(w io.Writer, sites []httpapi.Site) {
+	var notes siteNotes
+	for _, s := range sites {
+		if _, note := s.RightsState(); note != "" {
+			notes.add(note, s.Name)
+		}
+		if note := s.Redundancy.Note(); note != "" {
+			notes.add(note, s.Name)
+		}
+		if s.ClockOffsetS != 0 && s.Code != spool.CodeClock {
+			notes.add(s.ClockText()+"; correct it", s.Name)
+		}
+		if name, _, lacksName := strings.Cut(s.Name, "~"); lacksName && s.Condition().OK() {
+			notes.add("another node has the name "+name+"; give one of them another name", s.Name)
+		}
+	}
+	notes.print(w)
+}
+
+// printOptions lists the options that the centre has chosen, with the sites that share them.
+func printOptions(w io.Writer, sites []httpapi.Site) {
+	const maxLines = 10 // each site may have a cluster of its own
+	var notes siteNotes
+	for _, s := range sites {
+		if s.Revoked || s.WorkerOf != "" {
+			continue
+		}
+		for _, flag := range s.OptionFlags() {
+			notes.add("the centre sets "+flag, s.Name)
+		}
+	}
+	notes[:min(len(notes), maxLines)].print(w)
+	if len(notes) > maxLines {
+		fmt.Fprintf(w, "and %d more; --json lists all options\n", len(notes)-maxLines)
+	}
+}
+
+// printAddresses says how many sites have all addresses of the members, if there are several.
+func printAddresses(w io.Writer, list httpapi.SiteList) {
+	var urls []string
+	for _, m := range list.Members {
+		urls = append(urls, m.URLs...)
+	}
+	have, all := 0, 0
+	for _, s := range list.Sites {
+		if s.Token == "" || s.Revoked {
+			continue
+		}
+		all++
+		if len(s.Redundancy.Missing) == 0 {
+			have++
+		}
+	}
+	if len(urls) > 1 && all > 0 {
+		fmt.Fprintf(w, "%d of %d sites have the members' addresses: %s\n", have, all, console.Printable(strings.Join(urls, ", ")))
+	}
+}
+
+// siteNotes groups sites by note, so that a note about a whole fleet takes one line.
+type siteNotes []siteNote
+
+type siteNote struct {
+	text  string
+	sites []string
+}
+
+func (ns *siteNotes) add(text, site string) {
+	i := slices.IndexFunc(*ns, func(n siteNote) bool { return n.text == text })
+	if i < 0 {
+		i = len(*ns)
+		*ns = append(*ns, siteNote{text: text})
+	}
+	(*ns)[i].sites = append((*ns)[i].sites, site)
+}
+
+func (ns siteNotes) print(w io.Writer) {
+	for _, n := range ns {
+		fmt.Fprintf(w, "%s: %s\n", someSites(n.sites), console.Printable(n.text))
+	}
 }
