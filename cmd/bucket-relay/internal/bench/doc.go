@@ -8,7 +8,7 @@
 //   - the relay: an uploader and a collector in a static network. They are two processes of the
 //     real binary with default settings, connected over HTTP on loopback. See relay.go.
 //   - the floor, for [Small] and [Medium] only: the limit plus the claims and digests that a
-//     relay's guarantees require. See floor.go.
+//     relay's guarantees require. See limit.go.
 //
 // Runs alternate between measuring the limit first and the relay first, because earlier disk
 // activity slows down the next measurement. Each ratio compares two measurements from the same run.
@@ -31,7 +31,7 @@
 //
 // [Processed], [ProcessedEach] and [Retained] measure the cost of `acknowledge: processed`. A relay without
 // that setting takes the place of the limit, and has the same consumer. The clock stops when the consumer has
-// the last file. The time until the uploader has released that file is reported separately. See consume.go.
+// the last file. The time until the uploader has released that file is reported separately. See send.go.
 //
 // # Platforms and cleanup
 //

@@ -3,13 +3,17 @@ package bench
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // pollInterval is short compared with the fastest workload and long compared with one poll.
@@ -139,4 +143,118 @@ func (r *relay) isEmpty() (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// consumeAll starts the consumer at the first arrival. It records the time until the consumer has all files,
+// and the time until the uploader has released them.
+func (m measurement) consumeAll(ctx context.Context, r *relay, begin time.Time) error {
+	if err := m.awaitFirst(ctx, r, begin); err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	consume := m.moveAll
+	if m.w.Name == ProcessedEach {
+		g.Go(func() error { return m.runEach(ctx, r) })
+		consume = func(ctx context.Context, r *relay) error { return m.awaitLast(ctx, r.consumed, m.hasAll(r.consumed)) }
+	}
+	g.Go(func() error {
+		if err := consume(ctx, r); err != nil {
+			return err
+		}
+		took := m.results()
+		took.Seconds = append(took.Seconds, time.Since(begin).Seconds())
+		err := pollUntil(ctx, pollInterval, r.isEmpty)
+		took.ReleasedSeconds = append(took.ReleasedSeconds, time.Since(begin).Seconds())
+		stop()
+		return err
+	})
+	return g.Wait()
+}
+
+// moveAll is the fast consumer. It renames the files instead of deleting them, so that they can be verified.
+func (m measurement) moveAll(ctx context.Context, r *relay) error {
+	c, err := m.openCopier(r.inbox, r.consumed)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	moved := 0
+	return pollUntil(ctx, pollInterval, func() (bool, error) {
+		names, err := list(r.inbox, -1)
+		for _, name := range names {
+			if err := c.src.Rename(name, c.dst, name); err != nil {
+				return false, err
+			}
+		}
+		moved += len(names)
+		return moved >= m.w.Files, err
+	})
+}
+
+// runEach runs `each` until ctx ends. Its command links each file, so that the file can be verified.
+func (m measurement) runEach(ctx context.Context, r *relay) error {
+	cmd := m.command(ctx, "each", r.inbox, "--", "ln", "{}", r.consumed)
+	cmd.Stderr = os.Stderr
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start each: %w", err)
+	}
+	_ = cmd.Wait() // ProcessState has the result
+	if ctx.Err() == nil {
+		return fmt.Errorf("%w: each exited: %s", ErrStalled, cmd.ProcessState)
+	}
+	return nil
+}
+
+// measureLatencies delivers the files one at a time, with pauses, and returns the time until a
+// consumer saw each file in the directory target. The limit and the relay use the same consumer, so
+// both include the time to wake it.
+func (m measurement) measureLatencies(ctx context.Context, target string, deliver func(i int) error) (Spread, error) {
+	dir, err := disk.Open(target)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }()
+	events := intake.New(intake.Config{Watch: true}.Defaults(), dir, slog.New(slog.DiscardHandler))
+	events.Watch()
+	defer func() { _ = events.Close() }()
+	delays := make(Spread, m.w.Files)
+	for i := range delays {
+		var begin, seen time.Time
+		g, both := errgroup.WithContext(ctx)
+		g.Go(func() (err error) {
+			seen, err = awaitFile(both, dir, nameOf(i), events.Wake())
+			return err
+		})
+		g.Go(func() error {
+			begin = time.Now()
+			return deliver(i)
+		})
+		if err := g.Wait(); err != nil {
+			return nil, err
+		}
+		delays[i] = seen.Sub(begin).Seconds()
+		if !await.Sleep(ctx, m.w.Every) {
+			return nil, context.Cause(ctx)
+		}
+	}
+	return delays, nil
+}
+
+// awaitFile waits for a name to appear in a directory and returns the time. On Linux it relies on
+// events, because fast polling takes CPU time from the nodes, and timers can be a millisecond late.
+func awaitFile(ctx context.Context, dir disk.Dir, name string, event <-chan struct{}) (time.Time, error) {
+	every := 50 * time.Microsecond
+	if runtime.GOOS == "linux" {
+		every = pollInterval // fallback if no event arrives
+	}
+	for {
+		if !await.SleepOrWake(ctx, every, event) {
+			return time.Time{}, context.Cause(ctx)
+		}
+		if _, err := dir.Stat(name); err == nil {
+			return time.Now(), nil
+		}
+	}
 }
