@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin/metrics"
@@ -15,16 +14,20 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/network/site"
+	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
+type nilNetwork struct{ status.Network }
+
 // problemParts stands for the parts of a leader that is healthy except for its issues and sites.
 type problemParts struct {
-	status.Network // nil; a report calls only the methods below
-	sites          []httpapi.Site
+	nilNetwork // a report calls only Table and the methods below
+	nodetest.EmptyTable
+	sites []httpapi.Site
 
 	mu     sync.Mutex
 	issues []health.Issue
@@ -58,7 +61,6 @@ func (*problemParts) KeyProblems() []network.MemberProblem    { return nil }
 func (*problemParts) BriefAbsences() []network.MemberProblem  { return nil }
 func (*problemParts) Members() (httpapi.Members, error)       { return httpapi.Members{}, nil }
 func (*problemParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }
-func (*problemParts) Table() (fsm.Table, <-chan struct{})     { return fsm.Table{}, nil }
 func (*problemParts) InsecureWarning() string                 { return "" }
 func (*problemParts) Guard() *keyring.Guard                   { return nil }
 

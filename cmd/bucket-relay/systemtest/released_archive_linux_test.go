@@ -122,6 +122,9 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		if rel == ninthRelease {
 			checkArchivedTexts(t, dir, archivedDamageTexts)
 		}
+		if rel == tenthRelease { // later workers have no such file
+			checkArchivedTexts(t, dir, map[string][]string{releasedWorker + "/config.yaml": {`"max_unfinished"`}})
+		}
 		if !rel.isBefore(tenthRelease) {
 			parts = append(parts, archivedFarm, archivedResults)
 			checkArchivedTexts(t, dir, archivedFarmTexts)

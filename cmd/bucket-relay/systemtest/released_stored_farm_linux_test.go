@@ -42,7 +42,6 @@ var archivedFarmTexts = map[string][]string{
 	releasedHubDir + "/farm.invite":      {keyring.InvitationPrefix + "3:"},
 	"data-farmer/sites.json":             {`"worker_of"`, `"fixed_options"`, `"jobs"`},
 	"data-farmer/former-collectors.json": {`"worker"`},
-	releasedWorker + "/config.yaml":      {`"max_unfinished"`},
 	releasedJournal + "/served":          {`"slots"`, `"sends_errors"`, `"since"`, `"reason"`},
 	releasedJournal + "/outputs":         {`"plan"`, `"unsent.log"`},
 	releasedJournal + "/dead/*-why.*":    {"no-output"},
@@ -119,7 +118,7 @@ func makeReleasedFarm(w *world, rel release) {
 // workerName returns the name of the node in the only worker's directory.
 func (f *farm) workerName() string {
 	f.t.Helper()
-	_, rest, _ := strings.Cut(mustRead(f.t, filepath.Join(f.workerDirs()[0], "config.yaml")), `"name": "`)
+	_, rest, _ := strings.Cut(mustRead(f.t, filepath.Join(f.workerDirs()[0], "data", "node.json")), `"name": "`)
 	name, _, _ := strings.Cut(rest, `"`)
 	return name
 }

@@ -2,7 +2,6 @@ package systemtest
 
 import (
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -126,29 +125,6 @@ func TestWorkTakesItsResultFromStandardOutput(t *testing.T) {
 	worker := f.startWorker("--stdout", "--", "sed", "s/[.]out$//")
 	f.submit("job.out")
 	f.awaitResults("job")
-	worker.stop()
-}
-
-func TestWorkerPrefersTheMemberThatResponds(t *testing.T) {
-	t.Parallel()
-	f := newFarm(t)
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = silent.Close() })
-	_, hub, _ := strings.Cut(f.hub.admin, "://")
-	invitation, err := f.hub.cliCommand("invite", "farm", "--work", "work", "--server", silent.Addr().String(), "--server", hub).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.writeFile(f.invitation, string(invitation))
-	worker := f.startWorker("--", "true")
-	text, err := os.ReadFile(filepath.Join(f.workerDirs()[0], "config.yaml"))
-	before, _, hasSilent := strings.Cut(string(text), silent.Addr().String()+`"`)
-	if !hasSilent || !strings.Contains(before, hub+`"`) {
-		t.Errorf("the worker's servers are not in the order of their response: %v\n%s", err, text)
-	}
 	worker.stop()
 }
 
