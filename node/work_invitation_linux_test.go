@@ -84,7 +84,7 @@ func TestWorkersShareOneWarningOfTheirInvitation(t *testing.T) {
 		f.must(err)
 		f.hub.awaitProblems(spool.CodeTokenExpiry)
 		f.startWorkers("a", "b")
-		f.hub.awaitProblems(spool.CodeTokenExpiry, "warning: workers of cluster work use an older invitation")
+		f.hub.awaitProblems(spool.CodeTokenExpiry, "warning: workers of cluster work use the invitation")
 		f.must(f.hub.adminClient().RevokeToken(t.Context(), first.ID))
 		f.hub.awaitProblems(spool.CodeTokenExpiry, "warning: the last invitation")
 	})

@@ -178,11 +178,20 @@ func (rs *Results) failuresOf(unsent []outbox.Result) map[spool.TrackingID]spool
 		case dead == nil:
 		case dead.Code == link.CodeUnwritable && time.Since(dead.At) < obstaclePatience:
 		default:
-			cause := fmt.Sprintf("its result %q cannot be delivered to %s: %s", res.Name, rs.placeOf(dead.Cluster, dead.Collector), dead.Reason)
+			subject := fmt.Sprintf("its result %q", res.Name)
+			if isRunRejected(res) { // the reason names the result that is at fault
+				subject = "its results"
+			}
+			cause := fmt.Sprintf("%s cannot be delivered to %s: %s", subject, rs.placeOf(dead.Cluster, dead.Collector), dead.Reason)
 			failures[res.Job] = spool.Failure{Code: dead.Code, Attempts: max(1, dead.Attempts), Cause: cause}
 		}
 	}
 	return failures
+}
+
+// isRunRejected reports whether an inbox with the option results has rejected the whole run of a result.
+func isRunRejected(res outbox.Result) bool {
+	return res.Dead != nil && (res.Dead.Code == link.CodeResultNameTaken || res.Dead.Code == link.CodeRunLost)
 }
 
 func isUnsendable(why intake.Reason) bool {
@@ -439,9 +448,7 @@ func (rs *Results) failRejected(ctx context.Context, r *role) error {
 	if err != nil {
 		return err
 	}
-	rejected := slices.DeleteFunc(all, func(res outbox.Result) bool {
-		return res.Dead == nil || (res.Dead.Code != link.CodeResultNameTaken && res.Dead.Code != link.CodeRunLost)
-	})
+	rejected := slices.DeleteFunc(all, func(res outbox.Result) bool { return !isRunRejected(res) })
 	failed, failErr := rs.fail(rs.failuresOf(rejected))
 	return errors.Join(failErr, rs.dropNeedless(ctx, r, failed))
 }

@@ -66,7 +66,7 @@ func poolExpiry(pool httpapi.InvitedPool, sites []httpapi.Site, stranded int, no
 		endsSoon := now.Before(inv.Expires) && inv.Expires.Sub(now) < httpapi.TokenWarning
 		if endsSoon && slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == inv.TokenID && !s.Silent }) {
 			return spool.Waiting(spool.CodeTokenExpiry,
-				fmt.Sprintf("workers of cluster %s use an older invitation, %s, which expires at %s", pool.Name, inv.Name, inv.Expires.Format(time.RFC3339)),
+				fmt.Sprintf("workers of cluster %s use the invitation %s, which expires at %s", pool.Name, inv.Name, inv.Expires.Format(time.RFC3339)),
 				fmt.Sprintf("restart them with the invitation %s that expires at %s", last.Name, at))
 		}
 	}

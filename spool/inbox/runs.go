@@ -229,14 +229,15 @@ func (rs *runStore) claimName(run spool.Run, name string) (replaces bool, _ erro
 }
 
 const (
-	remedyMove       = "move that entry out of the inbox"
-	remedyReplace    = "move that file out of the inbox, or give the inbox the option replace to overwrite such files"
-	remedyOtherInput = "make the command choose different names; or exclude the unwanted input, as with the option match, " +
-		"and remove its result from the inbox"
+	remedyMove       = "move that entry out of the inbox, then retry the job"
+	remedyReplace    = "move that file out of the inbox, or give the inbox the option replace to overwrite such files, then retry the job"
+	remedyOtherInput = "to keep both, make the command choose different names and retry the job; " +
+		"if this input is unwanted, exclude it with the option match and remove the failed job; " +
+		"if the other is, exclude it, delete its results and retry"
 )
 
 func takenError(run spool.Run, name, cause, remedy string) error {
-	return fmt.Errorf("%w: the result %q of %q is not published, because %s; %s, then retry the job",
+	return fmt.Errorf("%w: the result %q of %q is not published, because %s; %s",
 		spool.ErrResultName, name, run.JobPath(), cause, remedy)
 }
 

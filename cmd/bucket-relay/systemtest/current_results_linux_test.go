@@ -44,7 +44,7 @@ func checkNameConflict(f *farm) {
 	f.submit("film.nfo")
 	f.mustRun("wait", "--processed")
 	f.submit("film.mkv")
-	f.wantFailedBatch("result-name-taken", `"film.out" of "film.mkv"`, `a result of "film.nfo"`, "retry the job")
+	f.wantFailedBatch("result-name-taken", `"film.out" of "film.mkv"`, `a result of "film.nfo"`, "remove the failed job")
 	f.wantResult("film.out", "film.nfo")
 
 	if err := os.Remove(filepath.Join(f.results.dir, "film.out")); err != nil {
@@ -54,6 +54,22 @@ func checkNameConflict(f *farm) {
 	f.mustRun("wait", "--processed")
 	f.wantResult("film.out", "film.mkv")
 	f.wantOnlyResults("film.out")
+}
+
+func TestResendSaysThatEarlierFailuresStay(t *testing.T) {
+	t.Parallel()
+	f := configureResultsFarm(t)
+	f.jobs.options = append(f.jobs.options, "after: { archive: "+f.mkdir("archive")+" }")
+	f.hub.startReady()
+	f.startPool("work", "done", `case $1 in */bad) exit 65;; esac; cp "$1" "$2.out"`)
+	f.submit("good")
+	f.mustRun("wait", "--processed")
+	if text, _ := f.hub.cli("resend", "--all", "--dry-run"); strings.Contains(text, "failed") {
+		t.Errorf("without a failure:\n%s", text)
+	}
+	f.submit("bad")
+	f.wantFailedBatch("bad")
+	f.wantOutput("resend --all --dry-run", "1 job has failed", "dead rm --workers")
 }
 
 func TestResultWithTheNameOfAnotherFailsItsJob(t *testing.T) {

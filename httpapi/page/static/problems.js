@@ -41,7 +41,7 @@ function verdictOf(urgent, others, { slowest, files, work, retained }) {
   const fine = (detail) => ['ok', 'Everything is working', detail];
   if (files) return fine('Queued files are on their way.');
   if (work?.files) return fine(`Workers have ${count(work.files, 'unfinished file')}.`);
-  if (work?.partial) return fine('No worker reports a backlog.');
+  if (work?.partial && !retained) return fine('No worker reports a backlog.');
   return fine(retained ? 'All files are delivered, and some are not processed yet.' : 'No files are waiting.');
 }
 

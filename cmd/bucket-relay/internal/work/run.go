@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,7 @@ type worker struct {
 	dir     *dir
 	site    config.Config
 	node    *node.Node
+	expiry  expiry
 	lastJob atomic.Pointer[time.Time] // when an attempt has last ended
 
 	unsettled error // why the worker has stopped waiting for its senders, or nil
@@ -78,8 +80,11 @@ func openWorker(ctx context.Context, cfg Config, servers []string) (*worker, err
 	if err != nil {
 		return nil, errors.Join(err, d.remove())
 	}
-	return &worker{cfg: cfg, dir: d, site: site, node: n}, nil
+	return &worker{cfg: cfg, dir: d, site: site, node: n, expiry: expiryOf(cfg.Invitation)}, nil
 }
+
+// rejection returns why the members do not accept the invitation, or "".
+func (w *worker) rejection() string { return cmp.Or(w.node.Worker().Rejection(), w.expiry.cause()) }
 
 // errIdle ends a worker that has had no job for Config.IdleExit.
 var errIdle = errors.New("idle")
@@ -164,7 +169,7 @@ func (w *worker) watch(ctx context.Context) error {
 			return err
 		default:
 		}
-		if cause := site.Rejection(); cause != "" {
+		if cause := w.rejection(); cause != "" {
 			return rejected(cause)
 		}
 		if err := w.dir.check(); err != nil {
@@ -229,7 +234,7 @@ func (w *worker) setDraining(ctx context.Context, isDraining bool) error {
 // end leaves the table, closes the node and removes the directory, unless that could lose a file.
 func (w *worker) end() error {
 	site := w.node.Worker()
-	isRejected := site.Rejection() != ""
+	isRejected := w.rejection() != ""
 	isGone := w.dir.isGone()
 	mayLeave := isGone || withinRequestTimeout(site.CheckDisposable) == nil
 	if mayLeave && !isRejected {

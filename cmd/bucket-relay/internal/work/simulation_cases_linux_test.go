@@ -1,8 +1,10 @@
 package work
 
 import (
+	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -177,5 +179,52 @@ func TestHistoryOfAWorkerIsLimitedToAMegabyte(t *testing.T) {
 			t.Errorf("the limit is %d bytes", limit)
 		}
 		f.awaitOutcomes(time.Minute)
+	})
+}
+
+// lateConfig returns what findServers needs on a further machine of the first pool.
+func (f *farm) lateConfig() Config {
+	return Config{Invitation: f.invite(0), Dir: f.newDir(), Notify: func(string) {}, Environment: f.environment("late")}
+}
+
+func TestWorkerPrefersTheMemberThatResponds(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		cfg := newFarm(t, 1, 1).lateConfig()
+		hub, absent := cfg.Invitation.Servers[0], "https://hub:10099"
+		cfg.Invitation.Servers = []string{absent, hub}
+		if got, err := findServers(t.Context(), cfg); err != nil || !slices.Equal(got, []string{hub, absent}) {
+			t.Errorf("got %v, %v", got, err)
+		}
+	})
+}
+
+func TestWorkerEndsWithItsInvitation(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1)
+		cfg := f.lateConfig()
+		cfg.Invitation = f.inviteFor(0, "2m")
+		cfg.Log = f.logger("late")
+		servers, err := findServers(t.Context(), cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w, err := openWorker(t.Context(), cfg, servers)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		running := w.watch(ctx)
+		_, starting := findServers(t.Context(), cfg)
+		for _, err := range []error{running, starting} {
+			if !strings.Contains(fmt.Sprint(err), "expired at") {
+				t.Errorf("got %v", err)
+			}
+		}
+		if err := w.end(); err != nil {
+			t.Error(err)
+		}
 	})
 }

@@ -135,7 +135,9 @@ func (f *farm) logger(host string) *slog.Logger {
 }
 
 // invite does what the command invite does with --work and --send.
-func (f *farm) invite(pool int) setup.Invitation {
+func (f *farm) invite(pool int) setup.Invitation { return f.inviteFor(pool, "720h") }
+
+func (f *farm) inviteFor(pool int, valid string) setup.Invitation {
 	name, next := poolNames[pool], "done"
 	if pool+1 < f.pools {
 		next = poolNames[pool+1]
@@ -150,7 +152,7 @@ func (f *farm) invite(pool int) setup.Invitation {
 	}
 	token, err := f.admin.NewToken(f.t.Context(), httpapi.TokenRequest{
 		Site:           name,
-		Valid:          "720h",
+		Valid:          valid,
 		Scopes:         append(setup.ClusterScopes(inv.Send, inv.Collect), keyring.ScopeWork),
 		Options:        inv.Options,
 		Subdirectories: true,

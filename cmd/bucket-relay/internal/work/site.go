@@ -99,9 +99,12 @@ const (
 	findPatience = time.Second
 )
 
-// findServers returns the addresses at which this machine reaches the members. It fails only if a member rejects the
-// invitation. The node keeps trying the others, because a worker may start before its network.
+// findServers returns the addresses at which this machine reaches the members. It fails only if the invitation has
+// expired, or a member rejects it. The node keeps trying the others, because a worker may start before its network.
 func findServers(ctx context.Context, cfg Config) ([]string, error) {
+	if cause := expiryOf(cfg.Invitation).cause(); cause != "" {
+		return nil, rejected(cause)
+	}
 	plan := setup.Plan{Invitation: cfg.Invitation}
 	access, err := launch.InvitedAccess(plan)
 	if err != nil {
@@ -131,6 +134,22 @@ func findServers(ctx context.Context, cfg Config) ([]string, error) {
 		cfg.Notify("no member responds, and the worker keeps trying: " + strings.Join(causes, "; "))
 	}
 	return append(responding, silent...), nil // the node tries them in this order
+}
+
+// expiry is the time at which an invitation ends. It is zero for an invalid token, which prepareDir reports.
+type expiry struct{ at time.Time }
+
+func expiryOf(inv setup.Invitation) expiry {
+	_, token, _ := keyring.FromToken(inv.Token)
+	return expiry{token.Expires}
+}
+
+// cause returns "" until the invitation has ended. From then on, a member still serves the table, but no tunnel.
+func (e expiry) cause() string {
+	if e.at.IsZero() || time.Now().Before(e.at) {
+		return ""
+	}
+	return "it expired at " + e.at.UTC().Format(time.RFC3339)
 }
 
 func rejected(cause string) error {

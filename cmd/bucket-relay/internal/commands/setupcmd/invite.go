@@ -99,7 +99,7 @@ func NewInvite() *cobra.Command {
 	o.spools = addSpoolFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringArrayVar(&o.servers, "server", nil, "`address` at which the new node reaches a member: host, host:port or https URL; can be repeated")
-	flags.StringVar(&o.expires, "expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, the token renews itself")
+	flags.StringVar(&o.expires, "expires", "365d", "hard limit for a site's token, such as 730d or 12h; without this flag, it renews itself, except with --work")
 	flags.StringVar(&o.work, "work", "", "invite any number of workers that take their jobs from this `cluster`")
 	cli.CompleteFlag(cmd, "work", cli.CompleteFromNode(lookup.CompleteClusters))
 	flags.BoolVar(&o.member, "member", false, "invite a member instead of a site")
@@ -117,6 +117,8 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 	switch {
 	case err != nil:
 		return cli.Usage(fmt.Errorf("--expires %w", err))
+	case !o.member && valid < time.Minute:
+		return fmt.Errorf("--expires %s: want at least a minute", o.expires)
 	case o.member && c.Cmd.Flags().Changed("expires"):
 		return cli.Usage(errors.New("--expires applies only to a site; a member's invitation is valid until you replace the network key"))
 	case o.member && o.replace:
