@@ -138,7 +138,7 @@ type leaderless struct {
 	isLost atomic.Bool
 }
 
-func (healthyParts) Table() (fsm.Table, <-chan struct{}) { return fsm.Table{}, nil }
+func (healthyParts) InvitedPools() []httpapi.InvitedPool { return nil }
 
 func (n *leaderless) Status(*httpapi.Status) spool.Condition {
 	if n.isLost.Load() {

@@ -14,20 +14,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/network/site"
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/node/sending"
 	"github.com/bucket-relay/bucket-relay/node/status"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-type nilNetwork struct{ status.Network }
-
 // problemParts stands for the parts of a leader that is healthy except for its issues and sites.
 type problemParts struct {
-	nilNetwork // a report calls only Table and the methods below
-	nodetest.EmptyTable
-	sites []httpapi.Site
+	status.Network // nil; a report calls only the methods below
+	sites          []httpapi.Site
 
 	mu     sync.Mutex
 	issues []health.Issue
@@ -61,6 +57,7 @@ func (*problemParts) KeyProblems() []network.MemberProblem    { return nil }
 func (*problemParts) BriefAbsences() []network.MemberProblem  { return nil }
 func (*problemParts) Members() (httpapi.Members, error)       { return httpapi.Members{}, nil }
 func (*problemParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }
+func (*problemParts) InvitedPools() []httpapi.InvitedPool     { return nil }
 func (*problemParts) InsecureWarning() string                 { return "" }
 func (*problemParts) Guard() *keyring.Guard                   { return nil }
 

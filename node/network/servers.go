@@ -148,6 +148,12 @@ func (m *Member) RecordInvitedServers(token string, servers []string) {
 	m.addresses.SetInvited(token, servers)
 }
 
+// InvitedPools returns the pools that have invitations for workers.
+func (n *Network) InvitedPools() []httpapi.InvitedPool {
+	table, _ := n.Table()
+	return httpapi.InvitedPools(table)
+}
+
 // InvitedServers returns the servers of an invitation for workers, or nil if they are unknown.
 func (n *Network) InvitedServers(token string) []string {
 	if n.addresses == nil {

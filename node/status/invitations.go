@@ -17,11 +17,11 @@ import (
 
 // invitationIssues returns the pools that cannot get new workers, or soon cannot.
 func (r *Reporter) invitationIssues(outboxes []sending.Status, sites []httpapi.Site) (all []health.Issue) {
-	table, _ := r.cfg.Network.Table()
-	pools := httpapi.InvitedPools(table)
+	pools := r.cfg.Network.InvitedPools()
 	if len(pools) == 0 {
 		return nil
 	}
+	table, _ := r.cfg.Network.Table()
 	members, _ := r.cfg.Network.Members() // it fails only on a node that is no member
 	now := time.Now()
 	for _, pool := range pools {

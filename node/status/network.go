@@ -28,6 +28,7 @@ type Network interface {
 	Loopback() network.LoopbackCheck
 	Table() (fsm.Table, <-chan struct{})
 	Sites() []httpapi.Site
+	InvitedPools() []httpapi.InvitedPool
 	InvitedServers(token string) []string
 }
 
