@@ -21,6 +21,7 @@ var (
 // notSettings are quotations that only look like a setting.
 var notSettings = []string{
 	"network.key", "network.snap", "network.yaml", // files
+	"network.registrar.register", "network.proposer.propose", "network.follower.follow", // methods in the tour
 	"sync_interval: always", // NATS
 	"volumes: [/var/tmp]",   // Compose
 }
