@@ -277,7 +277,8 @@ func (b *runBatch) finishOrGiveUp(last *staging) error {
 	if err == nil || errors.Is(err, spool.ErrInDoubt) {
 		return err
 	}
-	if run.Results == 1 {
+	_, statErr := b.runs.in.dirs.stage.Stat(runKeyOf(run).heldName(last.row.publishedAs))
+	if isUnmoved := statErr == nil; isUnmoved && run.Results == 1 {
 		return cmp.Or(b.discard(run), err)
 	}
 	return cmp.Or(b.flush(), err)

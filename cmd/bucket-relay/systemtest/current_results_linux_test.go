@@ -183,7 +183,6 @@ func TestResultsThatRulesDivideDoNotWaitForEachOther(t *testing.T) {
 // A result of version 0.11.0 states no run.
 func TestReleasedResultsArriveAsInAPlainInbox(t *testing.T) {
 	tier.Full(t)
-	t.Parallel()
 	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
 		f := configureResultsFarm(t)
 		f.workerBin = rel.binary(t)
