@@ -342,6 +342,7 @@ func (r *role) dropResults(ctx context.Context, results []outbox.Result) error {
 			Cluster: cluster,
 			Matches: func(string) bool { return true },
 			Selects: func(it outbox.Item) bool { return isQueued[it.Inode()] },
+			GivesUp: true, // such a result is never sent again, so it would never get a receipt
 		})
 		if err != nil {
 			return err

@@ -25,6 +25,8 @@ type Withdrawal struct {
 	DryRun  bool
 	Running bool                   // the running attempts are terminated
 	Selects func(outbox.Item) bool // narrows Matches, except in a dry run; may be nil, and must not block
+	// GivesUp also drops the failed files that have no receipt. [FailedFiles.GiveUp] does not know of them.
+	GivesUp bool
 }
 
 // Withdrawn is the result of a withdrawal, or what it would be. A file counts once for each of its queues.
@@ -358,8 +360,11 @@ func (w *withdrawer) discardInDoubt(
 				w.result.Left++
 			case isInProgress(report.State):
 				w.result.Running++
-			case report.State == spool.ProcessingFailed:
+			case report.State != spool.ProcessingFailed:
+			case !w.GivesUp:
 				failed[ownIDs[i]] = true
+			case w.uploader.routes().Table.InvitesWorkers(w.Cluster):
+				collector.followUps.add(spool.JobDiscard, ids[i:i+1])
 			}
 		}
 	}

@@ -228,3 +228,21 @@ func TestWorkerEndsWithItsInvitation(t *testing.T) {
 		}
 	})
 }
+
+// The restart forgets the result's receipt, and the deleted job allows no further upload that could recover it.
+func TestResumedWorkerDropsTheFailedResultOfADeletedJob(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 2, 1)
+		f.submit(failingLater, time.Second)
+		first := f.awaitRun(0)
+		f.awaitRun(1)
+		first.faults <- fault{resumes, 4 * time.Minute}
+		f.awaitOutcomes(4 * time.Minute)
+		for _, j := range f.listFailed() {
+			f.remove(j)
+		}
+		time.Sleep(4 * time.Minute)
+		f.awaitAllOK(5 * time.Minute)
+	})
+}

@@ -342,6 +342,7 @@ func (f *farm) cancel(j *job) {
 	f.logf("%s is cancelled: %+v", j.name, counts)
 	f.update(func() {
 		j.mayBeCancelled = counts.Failed > 0 // a job that fails during the request counts as failed, and is cancelled
+		j.mayFinish = j.mayFinish || counts.Running > 0
 		if counts.Files()+counts.Running > 0 {
 			j.cancelled = time.Now()
 		}

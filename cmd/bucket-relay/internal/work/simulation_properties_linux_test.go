@@ -77,13 +77,32 @@ func (rec *record) wantBoundedRuns() {
 				rec.errorf("%s is the poison job's run number %d", r, maxRuns+1)
 			}
 		}
-		if r.outcome == runFailed && !rec.isDisturbed(r, r.began.Add(-inFlight), r.ended.Add(inFlight)) {
+		isReported := !rec.isDisturbed(r, r.began.Add(-inFlight), r.ended.Add(inFlight))
+		if r.outcome == runFailed && isReported && !rec.mayBeForgotten(r) {
 			attempts[r.input]++
 			if attempts[r.input] == tries+1 {
 				rec.errorf("%s is attempt number %d", r, tries+1)
 			}
 		}
 	}
+}
+
+// mayBeForgotten reports whether both the worker and the sender of a failed attempt have been disturbed before the job began
+// anew. Until a job leaves its worker, the sender has the number of its attempts there only in memory.
+func (rec *record) mayBeForgotten(r *run) bool {
+	later := rec.runs[r.number+1:]
+	next := slices.IndexFunc(later, func(other *run) bool { return other.input == r.input && other.attempt == 1 })
+	if next < 0 {
+		return false
+	}
+	var hasLostWorker, hasLostMemory bool
+	for _, o := range rec.outagesOf(r) {
+		if o.from.Before(later[next].began) && o.to.After(r.ended) {
+			hasLostWorker = hasLostWorker || o.host == r.host
+			hasLostMemory = hasLostMemory || (o.host != r.host && o.kind == outageDown)
+		}
+	}
+	return hasLostWorker && hasLostMemory
 }
 
 // hasLostSender reports whether the sender of a run has been down between the run's begin and the return of its job.
@@ -138,7 +157,7 @@ func (rec *record) wantNothingAfterSettlement() {
 		if isLate(r.began, r.settledAtBegin) && !rec.mayBeginUnasked(r) {
 			rec.errorf("%s has begun at %s; the job was settled at %s", r, clock(r.began), clock(r.settledAtBegin))
 		}
-		if isLate(r.arrived, r.settledAtArrival) && !rec.mayBeInFlight(r) {
+		if isLate(r.arrived, r.settledAtArrival) && !rec.mayBeInFlight(r) && !r.job.mayFinish {
 			rec.errorf("the result of %s has arrived at %s; the job was settled at %s", r, clock(r.arrived), clock(r.settledAtArrival))
 		}
 	}

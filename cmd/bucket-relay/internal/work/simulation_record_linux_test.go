@@ -62,6 +62,7 @@ type job struct {
 	isSubmitted    bool
 	isRemoved      bool
 	mayBeCancelled bool
+	mayFinish      bool // a cancel has said that it is running and will finish
 	cancelled      time.Time
 	failed         time.Time // when it was first listed in this round
 	gone           time.Time // when the hub was first seen without it
