@@ -213,7 +213,12 @@ func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
 		counts := w.link.Counts()
 		return counts.Bytes() == 0, fmt.Sprintf("%+v", counts)
 	})
-	<-time.After(65 * time.Second)
+	<-time.After(30 * time.Second) // the centre closes the connections that were dialed and never used
+	w.link.ResetCounts()
+	<-time.After(35 * time.Second)
+	if counts := w.link.Counts(); counts.Bytes() > 0 {
+		t.Errorf("the idle link has carried %+v", counts)
+	}
 	reading := wan.Readings(3, 1)
 	w.drop(out, reading...)
 	w.await(in, reading...)
