@@ -126,7 +126,7 @@ func (r SiteReport) Bounded() SiteReport {
 	if year := r.FallbackExpires.UTC().Year(); year > 1 && year <= 9999 { // JSON cannot encode other years
 		out.FallbackExpires = r.FallbackExpires.UTC()
 	}
-	if fsm.CheckIdent(r.Host) == nil { // it becomes a part of remedies
+	if !r.Windows && fsm.CheckIdent(r.Host) == nil { // it becomes a part of remedies; work does not run on Windows
 		out.Host = r.Host
 	}
 	if fsm.CheckIdent(r.Name) == nil {

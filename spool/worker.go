@@ -105,7 +105,7 @@ const (
 // The actions for running jobs. Any inbox with `acknowledge: processed` offers them, unless it has version 0.11.0 or earlier.
 const (
 	// JobWatch reports the attempts of jobs to an operator. It changes nothing: unlike a query, it neither renews a lease
-	// nor tells the worker that the sender has recorded an outcome.
+	// nor shows the worker that the sender has recorded an outcome.
 	JobWatch WorkerAction = "watch"
 	// JobStop is like JobWatch, and also orders the consumer to terminate the running attempts and delete their files.
 	// It does not wait for that.

@@ -92,7 +92,7 @@ type inputRecord struct {
 	First   spool.Input   `json:"first"`
 	Pool    string        `json:"pool"`
 	At      time.Time     `json:"at"`
-	// HasStale is set until the results of earlier versions are removed, also those of other jobs of a chain.
+	// HasStale is set until the results of earlier versions are removed, also for the other jobs of a chain.
 	HasStale bool `json:"stale,omitempty"`
 }
 

@@ -13,6 +13,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
+// This file is one piece, because the order of its renames, syncs and commits is one crash protocol.
+
 // runBatch takes the steps R1 to R5 for some runs. It collects their changes to the ledger, so that they share the syncs
 // and the transactions. Its owner holds publisher.workMu.
 //
@@ -67,7 +69,7 @@ func independentPrefix(lasts []*staging) int {
 	return len(lasts)
 }
 
-// each calls step for each result. It rejects the results for which step fails, and returns those that still need an
+// each calls step for each result. It rejects the results for which step fails, and returns the results that still need an
 // outcome.
 func (b *runBatch) each(results []*staging, step func(*staging) error) (rest []*staging, _ error) {
 	for _, s := range results {
@@ -512,7 +514,7 @@ func (b *runBatch) discard(run spool.Run) error {
 	return b.flush()
 }
 
-// prune examines the next n inputs, and forgets those that are older than runAge and have no result in the inbox.
+// prune examines the next n inputs, and forgets each that is older than runAge and has no result in the inbox.
 func (b *runBatch) prune(n int) error {
 	rs := b.runs
 	inputs, err := rs.ledger().recordsFrom(bucketInputs, "", string(rs.lastPruned)+"\x00", n)

@@ -14,7 +14,7 @@ import (
 )
 
 // A full disk normally says nothing about an input, so all files wait. An attempt that has filled the disk itself would
-// do so again for ever. This file tells the two apart. It adds up the attempt's files instead of measuring the disk after
+// do so again for ever. This file distinguishes them. It adds up the attempt's files instead of measuring the disk after
 // their removal, because parallel attempts free space too, and some file systems free it late.
 
 // errFillsDisk is returned for an attempt whose own files have caused a shortage of space.
@@ -140,7 +140,7 @@ func (r *runner) hasRoom() bool {
 	return !lacksSpace(out)
 }
 
-// checkRoom clears the blocker of a pause for space once there is room. No attempt may follow that would clear it,
+// checkRoom clears the blocker of a pause for space once space is free. No attempt may follow that would clear it,
 // because the files can have moved to other workers.
 func (r *runner) checkRoom() {
 	if r.awaitsRoom && r.hasRoom() {

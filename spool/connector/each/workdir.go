@@ -170,7 +170,7 @@ func (s *store) deleteWorkDir(in *input) (kept string, err error) {
 
 // clearEntry clears an entry that holds no input. Empty directories are removed. Anything else may be
 // the only copy of a file, so it moves to leftovers/, and clearEntry returns its new path. With
-// Config.Cache it is deleted if possible, because nobody collects leftovers from a temporary directory.
+// Config.Cache it is deleted if possible, because no operator collects leftovers from a temporary directory.
 func (s *store) clearEntry(parent disk.Dir, name string) (kept string, err error) {
 	if parent.RemoveSub(name) == nil {
 		return "", nil
