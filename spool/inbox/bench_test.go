@@ -62,6 +62,25 @@ func BenchmarkPublish(b *testing.B) {
 	}
 }
 
+// BenchmarkPublishRuns is BenchmarkPublish for the option results, with one result in each run.
+func BenchmarkPublishRuns(b *testing.B) {
+	for _, n := range []int{1, 16, 64, 256} {
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			in := mustInbox(b, b.TempDir(), withResults)
+			text := string(make([]byte, 1024))
+			b.ResetTimer()
+			inParallel(b.N, n, func(i int) {
+				name := fmt.Sprint("f", i)
+				if _, err := newTestRun(name, 1, text, name+".out").send(in, 0); err != nil {
+					b.Error(err)
+				}
+			})
+			b.StopTimer()
+			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "files/s")
+		})
+	}
+}
+
 func inParallel(total, workers int, do func(i int)) {
 	var next atomic.Int64
 	var wg sync.WaitGroup
