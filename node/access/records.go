@@ -28,7 +28,7 @@ type Member interface {
 
 	// Members lists the members with the ids of their network keys.
 	Members() httpapi.Members
-	// RecordInvitedServers tells all members which servers an invitation for workers names. It does not wait for them.
+	// RecordInvitedServers reports to all members which servers an invitation for workers names. It does not wait for them.
 	RecordInvitedServers(token string, servers []string)
 }
 

@@ -311,8 +311,8 @@ const severalValues = "several"
 // FixedOptions maps a scope, such as collect:work, to the options that no token can change, with their values. An
 // option that is off has an empty value, and a rate is a number of bytes per second.
 //
-// An entry for an inbox fixes all its options. Members of version 0.11.0 accept five options for a scope, so one that is off
-// is left out.
+// An entry for an inbox fixes all its options. Members of version 0.11.0 accept five options for a scope, so it omits
+// one disabled option.
 type FixedOptions map[string]map[string]string
 
 // lookup returns the value of an option, and whether the option is fixed.

@@ -241,7 +241,7 @@ type paceSample struct {
 }
 
 // measure returns the jobs with their rate and their remaining time, if those are known. The measurement begins again after
-// idle time, and after an operator has retried or removed failed jobs. The earlier pace was that of the failures.
+// idle time, and after an operator has retried or removed failed jobs. The earlier pace measured the failures.
 func (p *jobPace) measure(jobs httpapi.Jobs, isIdle, isCounting bool) httpapi.Jobs {
 	p.mu.Lock()
 	defer p.mu.Unlock()

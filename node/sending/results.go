@@ -404,7 +404,7 @@ const (
 	rejectedRescan = 10 * time.Minute
 )
 
-// LastingJobs is the inboxes with the option worker on any other node than that of the command work.
+// LastingJobs is the inboxes with the option worker on a node that the command work has not started.
 type LastingJobs interface {
 	Jobs
 	// HasWorker reports whether the node has such an inbox now.

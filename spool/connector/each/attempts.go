@@ -260,7 +260,7 @@ func (p *attemptReporter) reportFirst(err error) {
 // isStopped reports whether an order of [Stop] has ended the input's attempt.
 func (in *input) isStopped() bool { return errors.Is(context.Cause(in.kill), cache.ErrAbandoned) }
 
-// removeStopped durably removes the input of a stopped attempt. Its note tells the sender that it was not processed.
+// removeStopped durably removes the input of a stopped attempt. Its note shows the sender that the input was not processed.
 func (s *store) removeStopped(in *input) error {
 	in.closeOriginal()
 	if err := s.writeNoteOf(in, note{kind: noteDiscarded}); err != nil {

@@ -195,7 +195,7 @@ func (o *output) checkIsSent(result, target string) error {
 		return nil
 	}
 	problem := verdict.Reason.Text
-	if verdict.Reason.Rejected { // the text is that of an error
+	if verdict.Reason.Rejected { // the text is an error message
 		problem = "has a name that no outbox sends (" + problem + ")"
 	}
 	return invalidResult(result, problem, "make the command rename it or leave it out, or pack the results into an archive")

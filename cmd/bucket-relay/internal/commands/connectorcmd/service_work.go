@@ -120,7 +120,7 @@ func readWorker(ctx context.Context, i instance.Installed) installedWorker {
 	return w
 }
 
-// checkPortIsFree tests a new address for --http, unless this service has its port. The trial cannot tell this service
+// checkPortIsFree tests a new address for --http, unless this service has its port. The trial cannot distinguish this service
 // from another program.
 func (w installedWorker) checkPortIsFree(address string) error {
 	if _, port, err := net.SplitHostPort(address); err == nil && port == w.port {
