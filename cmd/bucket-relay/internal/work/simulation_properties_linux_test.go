@@ -66,12 +66,14 @@ func (f *farm) wantStillFailed(before []*job) {
 }
 
 // wantBoundedRuns checks the limits on the runs and the attempts of each input. An attempt is exempt if an outage may
-// have kept it from the sender, and a run if the sender has restarted before it could count the run.
+// have kept it from the sender. A run is exempt if the sender has restarted before it could count the run, or if the worker
+// has given up waiting for the sender.
 func (rec *record) wantBoundedRuns() {
 	poisoned := map[input]int{}
 	attempts := map[input]int{}
 	for _, r := range rec.runs {
-		if isPoison := r.effect == killsWorker || r.effect == stopsWorker; isPoison && !rec.hasLostSender(r) {
+		isPoison := r.effect == killsWorker || r.effect == stopsWorker
+		if isPoison && !rec.hasLostSender(r) && !rec.hasBegunWithoutLease(r) {
 			poisoned[r.input]++
 			if poisoned[r.input] == maxRuns+1 {
 				rec.errorf("%s is the poison job's run number %d", r, maxRuns+1)
@@ -109,6 +111,15 @@ func (rec *record) mayBeForgotten(r *run) bool {
 func (rec *record) hasLostSender(r *run) bool {
 	return slices.ContainsFunc(rec.outagesOf(r), func(o *outage) bool {
 		return o.host != r.host && o.kind == outageDown && o.from.Before(r.ended.Add(lease+inFlight)) && o.to.After(r.began)
+	})
+}
+
+// hasBegunWithoutLease reports whether a run has begun while its worker was cut off for longer than a lease. The sender
+// has taken such a job back, so the run is a repeat that it cannot count.
+func (rec *record) hasBegunWithoutLease(r *run) bool {
+	return slices.ContainsFunc(rec.outagesOf(r), func(o *outage) bool {
+		leaseEnd := o.from.Add(lease)
+		return o.kind == outageCut && o.to.After(leaseEnd) && r.began.After(leaseEnd) && r.began.Before(o.to.Add(reconnection))
 	})
 }
 
