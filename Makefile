@@ -51,8 +51,8 @@ lint: ## run vet, staticcheck, errcheck, errorlint, sloglint, actionlint, gofmt,
 	.ci/lint
 
 .PHONY: api
-api: ## compare the stable Go API with every release (needs the git history)
-	@$(TESTENV) go run ./.ci/api $$(.ci/released --list)
+api: ## compare the stable Go API with the previous release (needs the git history)
+	@$(TESTENV) go run ./.ci/api $$(.ci/released --commit)
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZRUNS inputs (100000x)

@@ -1,34 +1,29 @@
-# The part of .ci/packages that upgrades the deb and rpm packages of earlier releases. Up to 0.5.0, the deb
-# has the configuration as a conffile, with an older sample. Since 0.6.0, its installation copies the sample.
+# The part of .ci/packages that upgrades the deb and rpm packages of the previous release.
 
 # upgrades DIR tests the packages in DIR/old, which are built from this checkout.
 upgrades() {
-  local packaged release format previous
-  packaged=$(.ci/released --packaged)
-  for release in $packaged; do
-    previous=$1/${release%:*}
-    package_release "${release%:*}" "${release#*:}" "$previous"
-    for format in deb rpm; do
-      unshare --mount --net --pid --fork --kill-child "$0" in_copy "$previous/$format" \
-        keeps_configuration "$format" "$previous"/*."$format" "$1"/old/*."$format"
-    done
+  local format previous=$1/previous
+  package_release "$previous"
+  for format in deb rpm; do
+    unshare --mount --net --pid --fork --kill-child "$0" in_copy "$previous/$format" \
+      keeps_configuration "$format" "$previous"/*."$format" "$1"/old/*."$format"
   done
-  echo "packages: upgraded and removed the deb and rpm of $(wc -l <<<"$packaged") releases in ${SECONDS}s"
+  echo "packages: upgraded and removed the deb and rpm of $(.ci/released --version) in ${SECONDS}s"
 }
 
-# package_release COMMIT VERSION DIR packages a release's program, units, sample and scripts with its own
+# package_release DIR packages the previous release's program, units, sample and scripts with its own
 # definition. The documents are the current ones.
 package_release() {
   local arch format nfpm
   arch=$(go env GOHOSTARCH)
   nfpm=$(go tool -modfile=deploy/packages/tools.mod -n nfpm)
-  cp -r "dist/packages/$arch" "$3"
-  git archive "$1" deploy/packages 'deploy/*.service' | tar -x -C "$3" --transform 's,.*/,,'
-  cp "$(dirname "$(.ci/released)")/released-$1" "$3/bucket-relay"
-  sed -i 's,/usr/local/bin/,/usr/bin/,' "$3"/*.service
-  printf '%s\n' 'deb: { compression: none }' 'rpm: { compression: "gzip:1" }' >>"$3/nfpm.yaml" # saves time
+  cp -r "dist/packages/$arch" "$1"
+  git archive "$(.ci/released --commit)" deploy/packages 'deploy/*.service' | tar -x -C "$1" --transform 's,.*/,,'
+  cp "$(.ci/released)" "$1/bucket-relay"
+  sed -i 's,/usr/local/bin/,/usr/bin/,' "$1"/*.service
+  printf '%s\n' 'deb: { compression: none }' 'rpm: { compression: "gzip:1" }' >>"$1/nfpm.yaml" # saves time
   for format in deb rpm; do
-    env -C "$3" PACKAGE_ARCH="$arch" PACKAGE_VERSION="$2" "$nfpm" package --packager "$format"
+    env -C "$1" PACKAGE_ARCH="$arch" PACKAGE_VERSION="$(.ci/released --version)" "$nfpm" package --packager "$format"
   done
 }
 

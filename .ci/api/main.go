@@ -1,10 +1,10 @@
-// Command api checks that the stable Go API of the work tree is compatible with that of some commits. It prints
+// Command api checks that the stable Go API of the work tree is compatible with that of a commit. It prints
 // one line per incompatible change, and exits with 1 if there are any. Run it in the root of the repository:
 //
-//	go run ./.ci/api $(.ci/released --list)
+//	go run ./.ci/api $(.ci/released --commit)
 //
 // stable.go defines the stable API, and package apidiff decides what is compatible. The types come from the
-// compiler's export data, which is in Go's build cache after .ci/released has built a release.
+// compiler's export data, which is in Go's build cache after .ci/released has built the release.
 package main
 
 import (

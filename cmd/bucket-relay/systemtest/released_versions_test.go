@@ -41,7 +41,7 @@ func releaseOf(version string) release { return release(releasetest.Since(versio
 var latestRelease = releases[len(releases)-1]
 
 // binary returns the path of the release's binary. It skips the test outside a full run, or if there is no binary.
-// BUCKET_RELAY_RELEASED is the path of the binary of 0.2.0. The others are in the same directory.
+// BUCKET_RELAY_RELEASED is the path of the binary of the previous release. The others are in the same directory.
 func (r release) binary(t testing.TB) string {
 	t.Helper()
 	tier.Full(t)
@@ -49,7 +49,7 @@ func (r release) binary(t testing.TB) string {
 	if first == "" {
 		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")
 	}
-	if r == firstRelease {
+	if r == latestRelease {
 		return first
 	}
 	return filepath.Join(filepath.Dir(first), "released-"+string(r))

@@ -16,7 +16,7 @@ type Release struct {
 	Commit  string // the first 7 digits of the commit ID, as in the names of the release's program and test data
 }
 
-// All returns the supported releases, oldest first. It panics if releases.txt is malformed.
+// All returns every release, oldest first. It panics if releases.txt is malformed.
 func All() []Release {
 	var all []Release
 	for line := range strings.Lines(list) {
@@ -24,8 +24,8 @@ func All() []Release {
 		if len(fields) == 0 || strings.HasPrefix(line, "#") {
 			continue
 		}
-		if len(fields) != 3 || len(fields[1]) != 40 {
-			panic(fmt.Sprintf("releases.txt: %q is not a version, a full commit ID and a package version", line))
+		if len(fields) != 2 || len(fields[1]) != 40 {
+			panic(fmt.Sprintf("releases.txt: %q is not a version and a full commit ID", line))
 		}
 		all = append(all, Release{Version: fields[0], Commit: fields[1][:7]})
 	}

@@ -7,7 +7,7 @@ set -euo pipefail
 release=${1:?name the short commit ID of a release}
 cd "$(dirname "$0")/../../../../.."
 BUCKET_RELAY_RELEASED=$(.ci/released)
-BUCKET_RELAY_RELEASED_CRASHING=$(.ci/released crashpoints "$release")
+BUCKET_RELAY_RELEASED_CRASHING=$(.ci/released "$release" crashpoints)
 export BUCKET_RELAY_RELEASED BUCKET_RELAY_RELEASED_CRASHING
 BUCKET_RELAY_FULL=1 go test -count=1 -v -run "^TestReleasedFixtureIsComplete\$/^$release\$" ./cmd/bucket-relay/systemtest -update
 ls -l cmd/bucket-relay/systemtest/testdata/released
