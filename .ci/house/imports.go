@@ -58,8 +58,8 @@ var allowedImports = map[string][]string{
 	"node/nodetest/simnet":    {"httpapi/dial"},
 	"node/nodetest/ordertest": {"node", "httpapi", "spool", "fsm"},
 	"node/keyring":            {"=spool", "httpapi/dial", "fsm"},
-	"node/machine/datadir":    {},
-	"node/machine/service":    {"=spool"}, // for spool/message
+	"node/machine/datadir":    {"=spool", "=spool/disk"}, // for the lock
+	"node/machine/service":    {"=spool"},                // for spool/message
 	"node/config/sendwindow":  {},
 	"node/health":             {"=spool"},
 	"node/history":            {"=spool", "=spool/disk", "=spool/outbox"},

@@ -9,38 +9,8 @@ import (
 	"path"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
-
-// ErrLocked is returned by Lock when another process holds the lock.
-var ErrLocked = errors.New("in use by another node")
-
-// Lock takes an exclusive lock that keeps other nodes out of a data directory. The lock is released
-// by [Unlock], or when the process ends for any reason.
-func Lock(path string) (*os.File, error) {
-	f, err := safepath.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
-	if err != nil {
-		return nil, err
-	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if err == nil {
-		return f, nil
-	}
-	_ = f.Close()
-	if errors.Is(err, unix.EWOULDBLOCK) {
-		return nil, ErrLocked
-	}
-	return nil, err
-}
-
-// Unlock releases the lock on f and closes f. Close alone would leave the lock with a child process that
-// is being started.
-func Unlock(f *os.File) error {
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // it fails only for a closed file, which Close reports
-	return f.Close()
-}
 
 // GiveToOwner changes the owner of root-owned files in a data directory to the directory's owner,
 // so that the service can read and replace them. It does nothing unless the process runs as root.
