@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Check tests whether this process may read and write the devices. It returns an error if the process can read none
@@ -95,13 +96,6 @@ func (d denial) explain(user, nodes string) string {
 	if d.group == "" {
 		return fmt.Sprintf(`%s; to allow more, add a udev rule with OWNER="%s", and repeat this command`, problem, user)
 	}
-	return fmt.Sprintf("%s without the group %s; run 'sudo usermod -aG %s %s', and repeat this command", problem, d.group, shellWord(d.group), shellWord(user))
-}
-
-// shellWord quotes the names that a directory service allows, such as "domain users".
-func shellWord(name string) string {
-	if strings.ContainsAny(name, ` \`) {
-		return `"` + name + `"`
-	}
-	return name
+	return fmt.Sprintf("%s without the group %s; run 'sudo usermod -aG %s %s', and repeat this command",
+		problem, d.group, message.ShellWord(d.group), message.ShellWord(user))
 }

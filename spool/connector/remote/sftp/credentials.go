@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 
 	"golang.org/x/crypto/ssh"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // credentials are the contents of the files that Config names.
@@ -94,8 +95,8 @@ func certifiedSigners(identity string, signer ssh.Signer) []ssh.Signer {
 func explainKey(path string, text []byte, err error) error {
 	has := func(header string) bool { return bytes.Contains(text, []byte(header)) }
 	_, _, _, _, notPublic := ssh.ParseAuthorizedKey(text)
-	puttygen := fmt.Sprintf("convert it with `puttygen %s -O private-openssh -o %s`", shellWord(path), shellWord(path+".openssh"))
-	rewrite := fmt.Sprintf("rewrite it with `ssh-keygen -p -Z aes256-ctr -f %s`", shellWord(path))
+	puttygen := fmt.Sprintf("convert it with `puttygen %s -O private-openssh -o %s`", message.ShellWord(path), message.ShellWord(path+".openssh"))
+	rewrite := fmt.Sprintf("rewrite it with `ssh-keygen -p -Z aes256-ctr -f %s`", message.ShellWord(path))
 	switch {
 	case errors.Is(err, x509.IncorrectPasswordError):
 		return fmt.Errorf("the passphrase of the private key %s is wrong; put the passphrase in --passphrase-file, and only the account's password in --password-file", path)
@@ -113,14 +114,4 @@ func explainKey(path string, text []byte, err error) error {
 		return fmt.Errorf("the private key %s has an unsupported type, such as DSA or a hardware key; create another with `ssh-keygen -t ed25519`, and send its public key to the server's operator", path)
 	}
 	return fmt.Errorf("cannot use the private key %s (%w); if OpenSSH accepts it, %s", path, err, rewrite)
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
-
-// shellWord quotes text for a command in a remedy.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/crypto/ssh/knownhosts"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // systemKnownHosts is the file that OpenSSH reads in addition to the user's file.
@@ -221,7 +222,7 @@ func (k *hostKeys) failure(reason string) error {
 	return &remote.Failure{
 		Cause:  remote.Untrusted,
 		Reason: reason,
-		Remedy: fmt.Sprintf("get the host key with `ssh-keyscan -p %s %s`, confirm its fingerprint with the server's operator, and put it in %s", k.port, shellWord(k.host), k.files[0]),
+		Remedy: fmt.Sprintf("get the host key with `ssh-keyscan -p %s %s`, confirm its fingerprint with the server's operator, and put it in %s", k.port, message.ShellWord(k.host), k.files[0]),
 	}
 }
 
