@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 const (
@@ -138,7 +140,7 @@ func (w Watch) path() string {
 		}
 		return path + "?" + query
 	}
-	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), shortDuration(w.Wait))
+	path := fmt.Sprintf("/v1/watch?index=%d&tag=%s&wait=%s", w.Index, url.QueryEscape(w.Tag), message.Duration(w.Wait))
 	if w.AcceptsReports() {
 		path += "&site=" + url.QueryEscape(w.Site)
 	}
@@ -146,7 +148,7 @@ func (w Watch) path() string {
 		path += "&report=" + url.QueryEscape(w.Serial)
 	}
 	if w.Serial != "" || len(w.Alive) > 0 {
-		path += "&every=" + shortDuration(w.Every)
+		path += "&every=" + message.Duration(w.Every)
 	}
 	if len(w.Alive) == 0 {
 		return path
@@ -156,12 +158,4 @@ func (w Watch) path() string {
 		ids[i] = url.QueryEscape(id)
 	}
 	return path + "&alive=" + strings.Join(ids, ",")
-}
-
-// shortDuration is like [time.Duration.String], but writes whole minutes as 1m instead of 1m0s.
-func shortDuration(d time.Duration) string {
-	if minutes, isWhole := strings.CutSuffix(d.String(), "m0s"); isWhole {
-		return minutes + "m"
-	}
-	return d.String()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"github.com/bucket-relay/bucket-relay/node/config/edit"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Schema describes the entries of one list of the configuration, for commands that take their settings as [Options].
@@ -203,7 +204,7 @@ func (s Schema) optionsOf(entry reflect.Value) Options {
 		case []string:
 			o[f.name] = strings.Join(slices.Sorted(slices.Values(v)), listSeparator)
 		case time.Duration:
-			o[f.name] = strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(v.String())
+			o[f.name] = message.Duration(v)
 		}
 	}
 	return o

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/status/query"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // BenchmarkLargeHistory evaluates a stream of 1,000 sites, one of which is late. The history has one day, in
@@ -59,7 +60,7 @@ func BenchmarkLargeHistory(b *testing.B) {
 					b.Fatalf("got %+v", got)
 				}
 			}
-			name := fmt.Sprintf("%s/%d", shortDuration(every), entries)
+			name := fmt.Sprintf("%s/%d", message.Duration(every), entries)
 			b.Run(name+"/first", func(b *testing.B) {
 				for b.Loop() {
 					m.Configure(nil, nil)

@@ -117,7 +117,7 @@ func (t *ruleTracker) missingCondition(v verdict, s scope) spool.Condition {
 
 // arrival describes the expected event, as in "file sales*.csv arrived in cluster sales in the last 15m".
 func (t *ruleTracker) arrival() string {
-	period := "in the last " + shortDuration(t.Every)
+	period := "in the last " + message.Duration(t.Every)
 	if t.Every == 0 {
 		period = "for the window that closed at " + t.window.Closes.Format("2006-01-02 15:04 MST")
 	}
@@ -140,16 +140,4 @@ func list(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
 	}
 	return strings.Join(names, ", ")
-}
-
-// shortDuration omits the zero minutes and seconds of a duration.
-func shortDuration(d time.Duration) string {
-	text := d.String()
-	if d%time.Minute == 0 {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if d%time.Hour == 0 {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // CollectorHelp ends the help of each command that takes a collector.
@@ -112,7 +112,7 @@ func (d *duration) String() string {
 	if *d == 0 {
 		return "0"
 	}
-	return console.Duration(time.Duration(*d))
+	return message.Duration(time.Duration(*d))
 }
 
 // Type implements pflag.Value.

@@ -6,6 +6,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // Printable escapes invisible characters, including newlines and direction marks, and invalid UTF-8.
@@ -47,24 +49,13 @@ func Age(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d < time.Hour:
-		return Duration(max(d, 0))
+		return message.Duration(max(d, 0))
 	case d < day:
-		return Duration(d.Truncate(time.Minute))
+		return message.Duration(d.Truncate(time.Minute))
 	case d < 10*day && d%day >= time.Hour:
 		return fmt.Sprintf("%dd%dh", d/day, d%day/time.Hour)
 	}
 	return fmt.Sprintf("%dd", d.Round(day)/day)
-}
-
-// Duration formats a duration exactly, without trailing units of zero: "500ms", "1m", "2h30m".
-func Duration(d time.Duration) string {
-	switch {
-	case d == 0 || d%time.Minute != 0:
-		return d.String()
-	case d%time.Hour != 0:
-		return strings.TrimSuffix(d.String(), "0s")
-	}
-	return strings.TrimSuffix(d.String(), "0m0s")
 }
 
 // Took formats an elapsed time: "4ms", "1.2s", "3m12s".

@@ -10,6 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // WithID returns a collector's name, followed by its id in a wide view. Without a name it returns the id.
@@ -41,7 +42,7 @@ func Host(nodeID string) string {
 // Failover formats a cluster's failover_after, which is a duration, "never" or empty.
 func Failover(text string) string {
 	if d, err := time.ParseDuration(text); err == nil {
-		return console.Duration(d)
+		return message.Duration(d)
 	}
 	return text
 }
