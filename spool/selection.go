@@ -144,11 +144,11 @@ type excludeRule struct {
 // filter file would silently exclude nothing.
 var filterSyntax = regexp.MustCompile(`^([-+],?[/!Csrpx]+ |[.:],?[-+Cenwsrp/]* |[HSPR] |(exclude|include|merge|dir-merge|hide|show|protect|risk)[ ,])`)
 
-// ParseExcludeRules parses the content of a file. Unlike rsync, it skips a byte order mark, and rejects a rule that can
+// ParseExcludeRules parses the content of a file. Unlike rsync, it applies [DecodeBOM], and rejects a rule that can
 // match nothing. An error has the number of the line but not its text, which the reader may have no right to see.
 func ParseExcludeRules(text string) (*ExcludeRules, error) {
 	all := &ExcludeRules{}
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff"))
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(DecodeBOM([]byte(text))))
 	number := 0
 	for line := range strings.SplitSeq(text, "\n") {
 		number++

@@ -95,8 +95,10 @@ func TestExcludeFileSyntax(t *testing.T) {
 			t.Errorf("%q: want excluded = %t", name, want)
 		}
 	}
-	if rules, err := ParseExcludeRules("\ufeffa"); err != nil || !rules.Excludes("a", false) {
-		t.Errorf("the byte order mark is a part of the first rule: %v", err)
+	for _, file := range []string{"\ufeffa", "\ufeffa\n\xe4", "\xff\xfea\x00"} {
+		if rules, err := ParseExcludeRules(file); err != nil || !rules.Excludes("a", false) {
+			t.Errorf("%q: the first rule is not a: %v", file, err)
+		}
 	}
 }
 

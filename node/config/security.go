@@ -20,6 +20,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -168,7 +169,7 @@ func (c *Config) readSecret(key, path, remedy string) (text []byte, ps Problems)
 	if err != nil {
 		ps.add(c.At(key), remedyRead(path, err, remedy), "%s: %s cannot be read: %v", key, path, Cause(err))
 	}
-	return DecodeBOM(text), ps
+	return spool.DecodeBOM(text), ps
 }
 
 // remedyRead returns advice on access rights if err is a permission error, and fallback for any
@@ -320,7 +321,7 @@ func (c *Config) loadCertificate() (ps Problems) {
 	if len(ps) > 0 {
 		return ps
 	}
-	chain = DecodeBOM(chain)
+	chain = spool.DecodeBOM(chain)
 	if !hasCertificates(chain) {
 		ps.add(c.At("https.cert"), remedyCert, "https.cert: %s contains no certificate or an invalid certificate", h.CertFile)
 		return ps

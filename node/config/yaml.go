@@ -2,12 +2,10 @@ package config
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/goccy/go-yaml"
@@ -15,6 +13,8 @@ import (
 	"github.com/goccy/go-yaml/lexer"
 	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Limits of a file. The parser is recursive, and its cost grows quadratically with the depth and
@@ -54,7 +54,7 @@ func (r *reader) document(data []byte) (body ast.Node) {
 			body = nil
 		}
 	}()
-	data = bytes.ReplaceAll(DecodeBOM(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
+	data = bytes.ReplaceAll(spool.DecodeBOM(data), []byte("\r\n"), []byte("\n")) // the parser miscounts lines that end in CRLF
 	if !r.checkSizeAndEncoding(data) {
 		return nil
 	}
@@ -329,49 +329,4 @@ func settingName(path string) string {
 func firstLine(s string) string {
 	line, _, _ := strings.Cut(s, "\n")
 	return line
-}
-
-// encodings lists the byte order marks that editors and PowerShell write. The UTF-32 marks come
-// first, because a UTF-16 mark is a prefix of one of them.
-var encodings = []struct {
-	bom   string
-	width int // bytes per code unit
-	order binary.ByteOrder
-}{
-	{"\xff\xfe\x00\x00", 4, binary.LittleEndian},
-	{"\x00\x00\xfe\xff", 4, binary.BigEndian},
-	{"\xff\xfe", 2, binary.LittleEndian},
-	{"\xfe\xff", 2, binary.BigEndian},
-	{"\xef\xbb\xbf", 1, nil},
-}
-
-// DecodeBOM converts text with a byte order mark to UTF-8 without a mark. It returns text without a
-// mark unchanged, and also damaged text, which the caller then rejects.
-func DecodeBOM(data []byte) []byte {
-	for _, e := range encodings {
-		body, ok := bytes.CutPrefix(data, []byte(e.bom))
-		switch {
-		case !ok:
-			continue
-		case e.width == 1:
-			return body
-		case len(body)%e.width != 0:
-			return data
-		}
-		var runes []rune
-		var pairs []uint16
-		for unit := range slices.Chunk(body, e.width) {
-			if e.width == 4 {
-				runes = append(runes, rune(e.order.Uint32(unit)))
-			} else {
-				pairs = append(pairs, e.order.Uint16(unit))
-			}
-		}
-		text := string(append(runes, utf16.Decode(pairs)...))
-		if strings.ContainsRune(text, utf8.RuneError) { // marks an invalid code point
-			return data
-		}
-		return []byte(text)
-	}
-	return data
 }

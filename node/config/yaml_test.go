@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestNestingIsBoundedInEveryForm(t *testing.T) {
@@ -103,20 +105,12 @@ func TestLoadDecodesFilesWithAByteOrderMark(t *testing.T) {
 		}
 		return string(out)
 	}
-	encodeUTF32 := func(order binary.AppendByteOrder) string {
-		out := []byte{}
-		for _, r := range "\ufeff" + text {
-			out = order.AppendUint32(out, uint32(r))
-		}
-		return string(out)
-	}
 	little := encodeUTF16(binary.LittleEndian)
 	for name, file := range map[string]string{
 		"UTF-8": text, "UTF-8 with BOM": "\ufeff" + text,
 		"UTF-16LE": little, "UTF-16BE": encodeUTF16(binary.BigEndian),
-		"UTF-32LE": encodeUTF32(binary.LittleEndian), "UTF-32BE": encodeUTF32(binary.BigEndian),
 	} {
-		if got := string(DecodeBOM([]byte(file))); got != text {
+		if got := string(spool.DecodeBOM([]byte(file))); got != text {
 			t.Errorf("%s: got %q", name, got)
 		}
 		dir := configDir(t)
@@ -128,7 +122,7 @@ func TestLoadDecodesFilesWithAByteOrderMark(t *testing.T) {
 	}
 	for name, file := range map[string]string{
 		"truncated code unit": little[:len(little)-1], "lone surrogate": "\xff\xfe\x3d\xd8", "lone surrogate before text": "\xff\xfe\x3d\xd8a\x00",
-		"no BOM": little[2:], "invalid code point": "\xff\xfe\x00\x00\x00\x00\x00\x80",
+		"no BOM": little[2:], "UTF-32LE": "\xff\xfe\x00\x00#\x00\x00\x00", "UTF-32BE": "\x00\x00\xfe\xff\x00\x00\x00#",
 	} {
 		dir := configDir(t)
 		_, err := loadText(t, dir, file)

@@ -11,6 +11,8 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // ErrLayout is returned if the file uses a form of YAML in which the edit would not have the intended result.
@@ -30,15 +32,12 @@ type File struct {
 }
 
 // Parse returns a File for a text that the loader has accepted.
-func Parse(text string) (*File, error) {
-	if !utf8.ValidString(text) {
+func Parse(content string) (*File, error) {
+	if !utf8.ValidString(content) {
 		return nil, errors.New("the file is not UTF-8 text")
 	}
-	f := &File{newline: "\n"}
-	if rest, ok := strings.CutPrefix(text, "\ufeff"); ok {
-		f.bom = "\ufeff"
-		text = rest
-	}
+	text := string(spool.DecodeBOM([]byte(content)))
+	f := &File{bom: strings.TrimSuffix(content, text), newline: "\n"}
 	if strings.Contains(text, "\r\n") {
 		f.newline = "\r\n"
 	}

@@ -80,7 +80,7 @@ var (
 )
 
 // Parse finds the result of [Invitation.Text] in a text. The invitation may be wrapped, quoted, fenced or
-// surrounded by other text, and the text may be in UTF-16.
+// surrounded by other text.
 func Parse(text string) (Invitation, error) {
 	inv, err := parseCompact(compact(text))
 	if errors.Is(err, ErrDamaged) { // the words of the next paragraph may have been taken for its end
@@ -97,12 +97,11 @@ func Parse(text string) (Invitation, error) {
 func Contains(text string) bool { return header.MatchString(compact(text)) }
 
 // compact removes what editors, mail and chat insert into a long line: white space, invisible characters and
-// the marks of a quoted mail. An invitation is ASCII, so removing NUL and invalid UTF-8 also decodes UTF-16.
+// the marks of a quoted mail.
 func compact(text string) string {
 	return strings.Map(func(r rune) rune {
-		isInvisible := unicode.IsSpace(r) || unicode.Is(unicode.Cf, r)
-		isFromUTF16 := r == 0 || r == unicode.ReplacementChar
-		if isInvisible || isFromUTF16 || r == '>' {
+		isInvisible := unicode.IsSpace(r) || unicode.In(r, unicode.Cc, unicode.Cf)
+		if isInvisible || r == '>' {
 			return -1
 		}
 		return r

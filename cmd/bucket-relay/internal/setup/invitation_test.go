@@ -12,6 +12,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestEveryChangedCharacterIsDetected(t *testing.T) {
@@ -65,7 +66,7 @@ func TestInvitationSurvivesPasting(t *testing.T) {
 		"UTF-16 BE":            encodeUTF16(binary.BigEndian, "\ufeff\u201c"+text+"\u201d\r\n"),
 		"UTF-16 without a BOM": encodeUTF16(binary.LittleEndian, text),
 	} {
-		if got, err := Parse(pasted); err != nil || !reflect.DeepEqual(got, want) || !Contains(pasted) {
+		if got, err := Parse(string(spool.DecodeBOM([]byte(pasted)))); err != nil || !reflect.DeepEqual(got, want) || !Contains(pasted) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // NewInit returns the command init.
@@ -252,7 +253,7 @@ func readKeyFile(path string) (keyring.File, error) {
 	if err != nil {
 		return keyring.File{}, err
 	}
-	keys, err := keyring.ParseFile(string(config.DecodeBOM(raw)))
+	keys, err := keyring.ParseFile(string(spool.DecodeBOM(raw)))
 	if err != nil {
 		return keys, fmt.Errorf("%s: %w", path, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
 
@@ -66,8 +67,8 @@ func (p *Plan) inherit(selects func(name string) bool) {
 // credential_process may use any of its profiles.
 func onlyProfile(text []byte, profile string) (kept []byte) {
 	section, isFound := "", false
-	for line := range strings.Lines(string(text)) {
-		if header, ok := strings.CutPrefix(strings.TrimLeft(line, " \t\ufeff"), "["); ok {
+	for line := range strings.Lines(string(spool.DecodeBOM(text))) {
+		if header, ok := strings.CutPrefix(strings.TrimLeft(line, " \t"), "["); ok {
 			section, _, _ = strings.Cut(header, "]")
 		}
 		if isFound = isFound || section == profile; section == profile || section == "DEFAULT" {

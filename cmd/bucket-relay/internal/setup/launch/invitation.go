@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -52,7 +53,7 @@ func ReadInvitation(ctx context.Context, c *cli.Call, args []string) (setup.Invi
 	return inv, nil
 }
 
-// ReadAtMost reads up to limit bytes. It returns when ctx ends, because a read from a terminal cannot
+// ReadAtMost reads up to limit bytes of text. It returns when ctx ends, because a read from a terminal cannot
 // be interrupted.
 func ReadAtMost(ctx context.Context, r io.Reader, limit int64) (string, error) {
 	var text []byte
@@ -64,7 +65,7 @@ func ReadAtMost(ctx context.Context, r io.Reader, limit int64) (string, error) {
 	}()
 	select {
 	case err := <-done:
-		return string(text), err
+		return string(spool.DecodeBOM(text)), err
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}

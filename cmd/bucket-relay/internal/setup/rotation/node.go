@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
@@ -79,7 +80,7 @@ func EnvironmentHint() string {
 
 // Parse parses the content of a key file, in any encoding that a node accepts. name is for the error.
 func Parse(name string, content []byte) (keyring.File, error) {
-	f, err := keyring.ParseFile(string(config.DecodeBOM(content)))
+	f, err := keyring.ParseFile(string(spool.DecodeBOM(content)))
 	if err != nil {
 		return f, fmt.Errorf("%s: %w", name, err)
 	}
