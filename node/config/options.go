@@ -354,7 +354,8 @@ func (s Schema) differences(entry, defaults reflect.Value) Options {
 // exactSize formats a number of bytes in the largest unit that needs no fraction.
 func exactSize(n int64) string {
 	for _, unit := range []string{"TiB", "TB", "GiB", "GB", "MiB", "MB", "KB", "KiB"} {
-		if size := sizeUnits[strings.ToLower(unit)]; n >= size && n%size == 0 {
+		size, _ := parseSize("1" + unit) // the units are valid
+		if n >= size && n%size == 0 {
 			return fmt.Sprintf("%d%s", n/size, unit)
 		}
 	}

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/goccy/go-yaml/ast"
 )
 
@@ -276,59 +276,33 @@ func describe(n ast.Node) string {
 	return "this kind of YAML value"
 }
 
-var (
-	sizeForm  = regexp.MustCompile(`^([0-9]{1,19}) ?([A-Za-z]*)$`)
-	sizeUnits = map[string]int64{
-		"":    1,
-		"b":   1,
-		"kb":  1e3,
-		"mb":  1e6,
-		"gb":  1e9,
-		"tb":  1e12,
-		"kib": 1 << 10,
-		"mib": 1 << 20,
-		"gib": 1 << 30,
-		"tib": 1 << 40,
-	}
-)
+// sizeForm is stricter than humanize, which reads 1,5MB as 15 MB, 1.500 as one byte, and the ambiguous 1M as 1 MB.
+var sizeForm = regexp.MustCompile(`(?i)^[0-9]{1,19}( ?|(\.[0-9]{1,6})? ?([KMGT]i?)?B)$`)
 
 // parseSize parses a number of bytes: an integer with B, KB, MB, GB or TB (powers of 1000), KiB,
 // MiB, GiB or TiB (powers of 1024), or no unit. Units are case-insensitive. Fractions are rejected,
 // so 1.5GiB must be written as 1536MiB.
 func parseSize(s string) (int64, error) {
-	m := sizeForm.FindStringSubmatch(s)
-	if m == nil {
+	if strings.Contains(s, ".") {
 		return 0, fmt.Errorf("%s is not a size", quote(s))
 	}
-	unit, ok := sizeUnits[strings.ToLower(m[2])]
-	if !ok {
-		return 0, fmt.Errorf("%s has an unknown unit", quote(s))
-	}
-	n, err := strconv.ParseInt(m[1], 10, 64)
-	if err != nil || n > math.MaxInt64/unit {
-		return 0, fmt.Errorf("%s is too large", quote(s))
-	}
-	return n * unit, nil
+	return parseFractionalSize(s)
 }
 
-var fractionForm = regexp.MustCompile(`^([0-9]{1,6}\.[0-9]{1,6}) ?([A-Za-z]+)$`)
-
 // parseFractionalSize is like parseSize, but also accepts a fraction with a unit, such as 1.5MB. It
-// rounds to whole bytes, but never to 0, which would mean no limit.
+// rounds down to whole bytes, but never to 0, which would mean no limit.
 func parseFractionalSize(s string) (int64, error) {
-	m := fractionForm.FindStringSubmatch(s)
-	if m == nil {
-		return parseSize(s)
+	if !sizeForm.MatchString(s) {
+		return 0, fmt.Errorf("%s is not a size", quote(s))
 	}
-	unit, ok := sizeUnits[strings.ToLower(m[2])]
-	if !ok {
-		return 0, fmt.Errorf("%s has an unknown unit", quote(s))
+	n, err := humanize.ParseBigBytes(s) // ParseBytes reads 8.2MB as 8199999
+	if err != nil || !n.IsInt64() {
+		return 0, fmt.Errorf("%s is too large", quote(s))
 	}
-	n, err := strconv.ParseFloat(m[1], 64)
-	if n == 0 {
-		return 0, err
+	if n.Sign() == 0 && strings.ContainsAny(s, "123456789") {
+		return 1, nil
 	}
-	return max(1, int64(math.Round(n*float64(unit)))), err
+	return n.Int64(), nil
 }
 
 // parseFileMode parses permission bits as chmod does: octal, with or without a leading 0 or 0o. It

@@ -13,7 +13,7 @@ import (
 
 func TestParseSize(t *testing.T) {
 	for text, want := range map[string]int64{
-		"0": 0, "1048576": 1 << 20, "500KB": 500_000, "500 kb": 500_000, "2GiB": 2 << 30, "1TB": 1e12, "7B": 7, "8388607TiB": 8388607 << 40,
+		"0": 0, "1048576": 1 << 20, "500KB": 500_000, "500 kb": 500_000, "2GiB": 2 << 30, "1TB": 1e12, "7B": 7, "010KB": 10_000, "8388607TiB": 8388607 << 40,
 	} {
 		if got, err := parseSize(text); err != nil || got != want {
 			t.Errorf("parseSize(%q) = %d, %v; want %d", text, got, err, want)
@@ -120,7 +120,7 @@ func TestManualListsTheLimits(t *testing.T) {
 }
 
 func TestParseFractionalSize(t *testing.T) {
-	for text, want := range map[string]int64{"1.5MB": 1_500_000, "1.1 KB": 1100, "0.5KiB": 512, "2KB": 2000, "0.0001KB": 1, "0.0KB": 0} {
+	for text, want := range map[string]int64{"1.5MB": 1_500_000, "8.2MB": 8_200_000, "1.1 KB": 1100, "0.5KiB": 512, "2KB": 2000, "0.0001KB": 1, "0.0KB": 0} {
 		if got, err := parseFractionalSize(text); got != want || err != nil {
 			t.Errorf("%q: %d, %v; want %d", text, got, err, want)
 		}

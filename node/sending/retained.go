@@ -2,10 +2,10 @@ package sending
 
 import (
 	"cmp"
-	"fmt"
-	"math"
 	"slices"
 	"time"
+
+	"github.com/dustin/go-humanize"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/health"
@@ -117,7 +117,7 @@ func (s Status) retainedSpace() spool.Condition {
 	}
 	cause := causeOfRetention(s.largestHolder())
 	c := spool.Waiting(spool.CodeRetained, message.Format("retained files (about %s) use at least %s of the %s available to the outbox, because %s",
-		roundedBytes(s.Retained.Bytes), shareText(share), resource, cause.text),
+		humanize.Bytes(uint64(s.Retained.Bytes)), shareText(share), resource, cause.text),
 		message.Format("%s, or free space on the disk of %s; programs cannot add files once that disk is full", cause.remedy, message.Path(s.Path)))
 	if share >= alarmShare {
 		c.Status = spool.StatusStuck
@@ -148,7 +148,7 @@ func (s Status) withRetained(c spool.Condition) spool.Condition {
 		return c
 	}
 	cause := causeOfRetention(s.largestHolder())
-	c.SetReason("%s; retained files use about %s, because %s", c.ReasonText(), roundedBytes(s.Retained.Bytes), cause.text)
+	c.SetReason("%s; retained files use about %s, because %s", c.ReasonText(), humanize.Bytes(uint64(s.Retained.Bytes)), cause.text)
 	c.SetRemedy("%s; to release the retained files, %s", c.RemedyText(), cause.remedy)
 	return c
 }
@@ -216,18 +216,3 @@ func shareText(share float64) string {
 
 // diskBytes estimates the space that files occupy.
 func diskBytes(files int, bytes int64) int64 { return max(bytes, int64(files)*blockBytes) }
-
-// roundedBytes formats a size in decimal units, with two significant digits.
-func roundedBytes(n int64) string {
-	value := float64(n)
-	units := []string{"bytes", "KB", "MB", "GB", "TB"}
-	for ; value >= 995 && len(units) > 1; units = units[1:] {
-		value /= 1000
-	}
-	if value >= 100 {
-		value = math.Round(value/10) * 10
-	} else if value >= 10 {
-		value = math.Round(value)
-	}
-	return fmt.Sprintf("%g %s", math.Round(value*10)/10, units[0])
-}

@@ -174,11 +174,3 @@ func TestOutboxWithRetainedFilesIsNotEmpty(t *testing.T) {
 		t.Errorf("removing the outbox warns: %q", warnings)
 	}
 }
-
-func TestRoundedBytes(t *testing.T) {
-	for n, want := range map[int64]string{7: "7 bytes", 994: "990 bytes", 999: "1 KB", 1249e3: "1.2 MB", 52499e3: "52 MB", 456e9: "460 GB", 3e15: "3000 TB"} {
-		if got := roundedBytes(n); got != want {
-			t.Errorf("%d: %q, want %q", n, got, want)
-		}
-	}
-}

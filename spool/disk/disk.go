@@ -8,6 +8,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -209,23 +211,12 @@ func (s Space) Reserve() int64 { return min(s.TotalBytes/100*reservePercent, max
 // if inodes are running out. It returns "" if there is enough space or if the space is unknown.
 func (s Space) Shortage(reserve, n int64) string {
 	if s.TotalBytes > 0 && max(n, 0) > s.FreeBytes-reserve {
-		return fmt.Sprintf("%s are free, and %s are held in reserve", formatBytes(s.FreeBytes), formatBytes(reserve))
+		return fmt.Sprintf("%s are free, and %s are held in reserve", humanize.Bytes(uint64(max(s.FreeBytes, 0))), humanize.Bytes(uint64(reserve)))
 	}
 	if inodes := max(minFreeInodes, s.TotalInodes/1000); s.TotalInodes > 0 && s.FreeInodes <= inodes {
 		return fmt.Sprintf("%d inodes are free, and %d are held in reserve", s.FreeInodes, inodes)
 	}
 	return ""
-}
-
-// formatBytes formats a number of bytes for a message.
-func formatBytes(n int64) string {
-	switch {
-	case n < 1e6:
-		return fmt.Sprintf("%d bytes", n)
-	case n < 1e9:
-		return fmt.Sprintf("%.1f MB", float64(n)/1e6)
-	}
-	return fmt.Sprintf("%.1f GB", float64(n)/1e9)
 }
 
 // Identity distinguishes a file or directory from its copies. It survives a rename and a reboot. It has no

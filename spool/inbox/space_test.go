@@ -135,7 +135,7 @@ func TestOnlyALastingShortageIsReported(t *testing.T) {
 				wantErr(t, "begin", err, spool.ErrFull)
 			}
 		}
-		const report = "the disk has no space for a file that needs 901 bytes: 1000 bytes are free, and 100 bytes are held in reserve"
+		const report = "the disk has no space for a file that needs 901 bytes: 1.0 kB are free, and 100 B are held in reserve"
 
 		setFree(1000)
 		offerEachMinute(5)

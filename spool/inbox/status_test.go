@@ -22,7 +22,7 @@ func TestStatsReportAFullDisk(t *testing.T) {
 		want string
 	}{
 		{disk.Space{FreeBytes: 100, TotalBytes: 1000}, ""},
-		{disk.Space{FreeBytes: 99, TotalBytes: 1000}, "99 bytes are free"},
+		{disk.Space{FreeBytes: 99, TotalBytes: 1000}, "99 B are free"},
 		{disk.Space{FreeBytes: 500, TotalBytes: 1000, FreeInodes: 16, TotalInodes: 64}, "16 inodes are free"},
 		{disk.Space{}, ""}, // a file system that reports no sizes
 	} {

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 )
 
 // mkfsOptions holds the options for mkfs.<kind>. They initialize all blocks and tables up front, so
@@ -22,22 +24,19 @@ var mkfsOptions = map[string][]string{
 // minImageBytes is the smallest image that has free space in addition to its journal.
 const minImageBytes = 64 << 20
 
-// ParseImageSize parses a size such as 512MiB or 8G. All units are powers of 1024. It returns 0 for an
-// empty string.
+// ParseImageSize parses a size such as 512MiB or 8GiB. It returns 0 for an empty string.
 func ParseImageSize(text string) (int64, error) {
 	if text == "" {
 		return 0, nil
 	}
-	digits := strings.TrimRight(text, "KMGTiB")
-	shift, known := map[string]int{"": 0, "B": 0, "K": 10, "M": 20, "G": 30, "T": 40}[strings.TrimSuffix(text[len(digits):], "iB")]
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || !known || n < 1 || n > math.MaxInt64>>shift {
+	n, err := humanize.ParseBytes(text)
+	if err != nil || n > math.MaxInt64 {
 		return 0, errors.New("want a size such as 512MiB or 8GiB")
 	}
-	if n<<shift < minImageBytes {
+	if n < minImageBytes {
 		return 0, fmt.Errorf("too small: want at least %d MiB", minImageBytes>>20)
 	}
-	return n << shift, nil
+	return int64(n), nil
 }
 
 // mountImage creates a file system of the given kind and size in file, and mounts it on dir.

@@ -29,7 +29,7 @@ func TestPrintBench(t *testing.T) {
 	Print(&plain, report, false)
 	Print(&markdown, report, true)
 	for _, want := range []string{
-		"  0.50 s   2.00 s  0.25 (0.20-0.30)  500/s  5.00 ms  1.50 + 1.50 s  32.0 MiB + 32.0 MiB\n", "  FAILED  ",
+		"  0.50 s   2.00 s  0.25 (0.20-0.30)  500/s  5.00 ms  1.50 + 1.50 s  32 MiB + 32 MiB\n", "  FAILED  ",
 		"\nlatency: p99 2.00 ms, at most -;", "\nmachine: 2 cores, Z80, 6.1, linux/amd64, go1\n", "\ndisk: xfs on /dev/x\n", "took 1m35s",
 	} {
 		if !strings.Contains(plain.String(), want) {

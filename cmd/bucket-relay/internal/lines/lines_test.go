@@ -72,7 +72,7 @@ func TestBucketSkipsAndReportsLongLines(t *testing.T) {
 		if got != "before\nafter\n" {
 			t.Errorf("got %.100q (%d bytes)", got, len(got))
 		}
-		for _, want := range []string{"line 2 skipped: its length of 16.0 MiB exceeds 16.0 MiB", "line 4 skipped"} {
+		for _, want := range []string{"line 2 skipped: its length of 16 MiB exceeds 16 MiB", "line 4 skipped"} {
 			if !strings.Contains(stderr, want) {
 				t.Errorf("printed %q, want %q", stderr, want)
 			}

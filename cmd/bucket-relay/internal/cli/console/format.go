@@ -7,6 +7,8 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -28,20 +30,8 @@ func Count(n int, one, many string) string {
 	return fmt.Sprintf("%d %s", n, many)
 }
 
-// Bytes formats a size: "812 B", "1.2 GiB".
-func Bytes(n int64) string {
-	const units = "KMGTPE"
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	value := float64(n) / 1024
-	unit := 0
-	for value >= 999.95 && unit < len(units)-1 {
-		value /= 1024
-		unit++
-	}
-	return fmt.Sprintf("%.1f %ciB", value, units[unit])
-}
+// Bytes formats a size: "812 B", "1.2 GiB", "20 GiB".
+func Bytes(n int64) string { return humanize.IBytes(uint64(max(n, 0))) }
 
 // Age formats a duration in at most two units: "4s", "3m12s", "2h", "3d4h". From 10 days on, it rounds to days.
 func Age(d time.Duration) string {

@@ -79,7 +79,7 @@ func failures(a httpapi.Account) string {
 	return fmt.Sprintf(", %d failed", a.Failed)
 }
 
-// partOf formats two sizes, as in "1.2 of 3.0 GiB" and "12.0 MiB of 3.0 GiB".
+// partOf formats two sizes, as in "1.2 of 3.0 GiB" and "12 MiB of 3.0 GiB".
 func partOf(part, total int64) string {
 	_, unit, _ := strings.Cut(console.Bytes(total), " ")
 	return strings.TrimSuffix(console.Bytes(part), " "+unit) + " of " + console.Bytes(total)

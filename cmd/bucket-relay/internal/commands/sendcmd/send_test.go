@@ -30,11 +30,11 @@ func TestSendPrintsProgress(t *testing.T) {
 			time.Sleep(time.Second)
 			s.Moved(10 << 20)
 		}
-		if want := "0/2 files   50%  50.0 MiB of 100.0 MiB  10.0 MiB/s  5s left\n"; err.String() != want {
+		if want := "0/2 files   50%  50 MiB of 100 MiB  10 MiB/s  5s left\n"; err.String() != want {
 			t.Errorf("printed %q\nwant %q", err.String(), want)
 		}
 		s.printResult(send.Result{File: "a", Name: "a", Size: 10 << 20, Receipts: []spool.Receipt{{Collector: "k"}}, Took: 2 * time.Second})
-		if want := "a -> k  10.0 MiB in 2.0s\n"; out.String() != want {
+		if want := "a -> k  10 MiB in 2.0s\n"; out.String() != want {
 			t.Errorf("printed %q, want %q", out.String(), want)
 		}
 	})

@@ -5,7 +5,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
+
+	"github.com/dustin/go-humanize"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -44,7 +45,7 @@ func printVerified(w io.Writer, d httpapi.WaitedDirectory, repairs bool) {
 		if in.Error != "" {
 			fmt.Fprintf(w, "%s: not verified %s: %s\n", dir, place, console.Printable(in.Error))
 		} else {
-			fmt.Fprintf(w, "%s: %s of %s identical %s\n", dir, grouped(in.Identical), countCompared(in.Files, d.Account), place)
+			fmt.Fprintf(w, "%s: %s of %s identical %s\n", dir, humanize.Comma(int64(in.Identical)), countCompared(in.Files, d.Account), place)
 		}
 		printDifferences(w, "  ", in.Differences, countDifferent(in))
 		if in.Resent > 0 {
@@ -103,7 +104,7 @@ func printDifferences(w io.Writer, indent string, listed []httpapi.Difference, t
 		fmt.Fprintf(w, "%s%s\n", indent, console.Printable(difference.Kind+": "+difference.Path))
 	}
 	if unlisted := total - len(listed); unlisted > 0 {
-		fmt.Fprintf(w, "%sand %s more\n", indent, grouped(unlisted))
+		fmt.Fprintf(w, "%sand %s more\n", indent, humanize.Comma(int64(unlisted)))
 	}
 }
 
@@ -172,13 +173,5 @@ func countCompared(n int, a httpapi.Account) string {
 	if n == 1 {
 		return "1 " + singular
 	}
-	return grouped(n) + " " + plural
-}
-
-// grouped formats a number that is not negative, as in "1,271".
-func grouped(n int) string {
-	if n < 1000 {
-		return strconv.Itoa(n)
-	}
-	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+	return humanize.Comma(int64(n)) + " " + plural
 }
