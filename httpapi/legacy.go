@@ -185,21 +185,3 @@ func (c *Client) Remove(ctx context.Context, id string) error {
 func (c *Client) LegacyClusters(ctx context.Context) (LegacyClusters, error) {
 	return get[LegacyClusters](ctx, c, "/clusters")
 }
-
-// The names under which the legacy types were released.
-type (
-	// OriginalRegistration is the released name of [LegacyRegistration].
-	OriginalRegistration = LegacyRegistration
-	// OriginalClusters is the released name of [LegacyClusters].
-	OriginalClusters = LegacyClusters
-	// OriginalAddress is the released name of [LegacyAddress].
-	OriginalAddress = LegacyAddress
-)
-
-// RightOriginal is the released name of [RightLegacy].
-const RightOriginal = RightLegacy
-
-// OriginalClusters is the released name of [Client.LegacyClusters].
-func (c *Client) OriginalClusters(ctx context.Context) (LegacyClusters, error) {
-	return c.LegacyClusters(ctx)
-}

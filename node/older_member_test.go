@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
@@ -23,7 +24,7 @@ func TestHealthDescribesARunningMemberOfAnOlderGeneration(t *testing.T) {
 		newer, older := w.members[0], w.members[1]
 		older.stop()
 		newer.stop()
-		_, err := Recover(t.Context(), RecoverConfig{DataDir: filepath.Join(newer.dir, "data"), Machine: w.Host(newer.name).Machine()})
+		_, err := offline.Recover(t.Context(), offline.RecoverConfig{DataDir: filepath.Join(newer.dir, "data"), Machine: w.Host(newer.name).Machine()})
 		w.must(err)
 		newer.start()
 		older.start()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
@@ -20,14 +21,14 @@ func TestRecoverFindsRunningMembersThatHaveANetworkKey(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		chosen, other := w.members[0], w.members[1]
 		chosen.stop()
-		cfg := RecoverConfig{DataDir: filepath.Join(chosen.dir, "data"), DryRun: true, Machine: w.Host(chosen.name).Machine()}
+		cfg := offline.RecoverConfig{DataDir: filepath.Join(chosen.dir, "data"), DryRun: true, Machine: w.Host(chosen.name).Machine()}
 		want := func(state string, want error) {
 			t.Helper()
-			if r, err := Recover(t.Context(), cfg); !errors.Is(err, want) {
+			if r, err := offline.Recover(t.Context(), cfg); !errors.Is(err, want) {
 				t.Errorf("%s: got %+v and %v, want %v", state, r, err, want)
 			}
 		}
-		want("the other member runs", ErrOthersAnswer)
+		want("the other member runs", offline.ErrOthersAnswer)
 		other.stop()
 		want("the other member is stopped", nil)
 
@@ -37,8 +38,8 @@ func TestRecoverFindsRunningMembersThatHaveANetworkKey(t *testing.T) {
 		other.start()
 		want("its successor runs", nil)
 		other.setKeys(keyring.NewKey(time.Now()).Secret())
-		want("a node with another network key runs", ErrOthersAnswer)
+		want("a node with another network key runs", offline.ErrOthersAnswer)
 		w.must(os.Remove(filepath.Join(cfg.DataDir, datadir.TokenFile)))
-		want("the token is missing", ErrOthersAnswer)
+		want("the token is missing", offline.ErrOthersAnswer)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
@@ -38,7 +39,7 @@ func (w *priceWorld) adoptWithSnapshot(network string, isWaiting bool) {
 func (r *resident) recoverAlone() {
 	w := r.world
 	w.t.Helper()
-	_, err := Recover(w.t.Context(), RecoverConfig{DataDir: filepath.Join(r.dir, "data"), Machine: w.Host(r.name).Machine()})
+	_, err := offline.Recover(w.t.Context(), offline.RecoverConfig{DataDir: filepath.Join(r.dir, "data"), Machine: w.Host(r.name).Machine()})
 	w.must(err)
 	r.start()
 }

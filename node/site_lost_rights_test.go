@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
@@ -71,7 +72,7 @@ func (s *restoredShop) set(change httpapi.SiteChange) {
 func (s *restoredShop) mustRestore() {
 	s.t.Helper()
 	s.mustLoseHub()
-	saved, err := InspectSnapshot(bytes.NewReader(s.backup))
+	saved, err := offline.InspectSnapshot(bytes.NewReader(s.backup))
 	s.must(err)
 	s.must(s.admin.RestoreSnapshot(s.t.Context(), bytes.NewReader(s.backup), true))
 	_, err = s.admin.AdoptSites(s.t.Context(), httpapi.SiteAdoption{Network: saved.NetworkID, Force: true})

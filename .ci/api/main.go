@@ -21,7 +21,7 @@ func main() {
 	}
 }
 
-var errIncompatible = errors.New("the stable Go API has changed; restore it, or keep a replaced name as an alias")
+var errIncompatible = errors.New("the stable Go API has changed; restore it, or list an intended removal in stable.go")
 
 func run(out io.Writer, root string, promises []promise, commits []string) error {
 	if len(commits) == 0 {

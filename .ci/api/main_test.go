@@ -17,6 +17,7 @@ const StatusOK, Limit = "ok", 1
 type Client struct{}
 func New() *Client { return nil }
 func (*Client) Get(Options) []Status { return nil }
+func (*Client) Retired() {}
 type Options struct{ Kept, Internal int }
 type Status struct{ Name string; Disk other.Disk; Times Times }
 func (Status) Label() string { return "" }
@@ -51,7 +52,8 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 	}
 	promised := []promise{{
 		dir: "api", roots: []string{"New", "Client"}, constants: []string{"Status*"},
-		only: map[string][]string{"Options": {"Kept"}},
+		only:    map[string][]string{"Options": {"Kept"}},
+		removed: []string{"(*Client).Retired"},
 	}}
 	for _, c := range []struct{ from, to, want string }{
 		{"New", "Open", "New: removed"},
@@ -61,6 +63,7 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 		{"Label", "Title", "Status.Label: removed"},
 		{"Free", "Used", "other.Disk.Free: removed"},
 		{"Kept,", "", "Options.Kept: removed"},
+		{"Retired()", "Retired(int)", "(*Client).Retired: changed"},
 		{"Times struct{ Sum int }", "Times = other.Disk", "Times.Sum: removed"},
 
 		{"Times struct{ Sum int }", "Times = other.Histogram", ""},
@@ -69,6 +72,7 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 		{"Rewrite", "Render", ""},
 		{"Check", "Test", ""},
 		{"Limit", "Max", ""},
+		{"func (*Client) Retired() {}", "", ""},
 		{", Internal", "", ""},
 	} {
 		write(strings.ReplaceAll(releasedSource, c.from, c.to))

@@ -20,6 +20,9 @@ type promise struct {
 	roots     []string            // patterns of types, functions and variables
 	constants []string            // patterns of the constants that are roots too
 	only      map[string][]string // for some of the package's types, the only stable fields and methods
+	// removed lists the stable names that the next release removes on purpose, such as Name or (*Type).Method. Each
+	// needs an upgrade step in the changelog. Empty the list after that release.
+	removed []string
 }
 
 var all = []string{"*"}
@@ -45,6 +48,7 @@ var promises = []promise{
 			"DefaultPort", "AllSites", "AnyOutcome", "CodeNoProblem",
 			"Expect*", "Kind*", "Managed*", "Outcome*", "Pause*", "Rights*", "Role*", "Source*", "Status*", "Step*", "Target*",
 		},
+		removed: []string{"(*Client).OriginalClusters"},
 	},
 }
 
@@ -52,8 +56,6 @@ var promises = []promise{
 var accepted = []string{
 	// A struct may gain fields of any type, because the JSON documents grow.
 	": old is comparable, new is not",
-	// No signature satisfies both 0.2.0 and the later releases, which have the second one.
-	"OriginalClusters.Table: changed from func() (fsm.Table, error) to func() (fsm.Table, []string, error)",
 }
 
 func (p promise) isRoot(obj types.Object) bool {
@@ -71,9 +73,17 @@ func (p promise) isRoot(obj types.Object) bool {
 func (p promise) violations(released, current *types.Package) (found []string) {
 	everything := promise{dir: p.dir, roots: all, constants: all}
 	for _, c := range apidiff.Changes(extract(released, p), extract(current, everything)).Changes {
-		if !c.Compatible && !slices.ContainsFunc(accepted, func(end string) bool { return strings.HasSuffix(c.Message, end) }) {
+		if !c.Compatible && !p.accepts(c.Message) {
 			found = append(found, c.Message)
 		}
 	}
 	return found
+}
+
+// accepts reports whether a message of apidiff describes an intended change.
+func (p promise) accepts(change string) bool {
+	if name, isRemoval := strings.CutSuffix(change, ": removed"); isRemoval {
+		return slices.Contains(p.removed, name)
+	}
+	return slices.ContainsFunc(accepted, func(end string) bool { return strings.HasSuffix(change, end) })
 }

@@ -23,7 +23,7 @@ import (
 
 func newUp() *cobra.Command {
 	l := layout{nodes: 3}
-	var quiet, verbose bool
+	var verbose bool
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run three nodes and four services on this machine",
@@ -52,8 +52,6 @@ The demo needs Linux or macOS, because the sensor reads the load average.`,
 	cmd.Flags().StringVar(&l.relay, "relay", "", "path of bucket-relay (default: next to bucket-demo, or in PATH)")
 	cmd.Flags().IntVar(&l.shift, "shift", 0, "add this number to every port")
 	cmd.Flags().BoolVar(&verbose, "verbose", false, "show the output of all processes")
-	cmd.Flags().BoolVar(&quiet, "quiet", true, "hide the output of the processes")
-	cmd.Flags().Lookup("quiet").Hidden = true // the default; kept for existing scripts
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if l.shift < -9000 || l.shift > 50000 {
 			return usageError{fmt.Errorf("--shift %d: want -9000 to 50000", l.shift)}
@@ -72,7 +70,7 @@ The demo needs Linux or macOS, because the sensor reads the load average.`,
 		}
 		defer func() { err = errors.Join(err, remove()) }()
 		logs := cmd.ErrOrStderr()
-		if quiet && !verbose {
+		if !verbose {
 			logs = io.Discard
 		}
 		return up(cmd.Context(), l, cmd.OutOrStdout(), logs, isTerminal(logs))

@@ -43,14 +43,14 @@ func TestEmptyTablesPrintAMessage(t *testing.T) {
 
 func TestClusterSetAndRemove(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"PUT /v1/clusters/images": {""}, "DELETE /v1/clusters/images": {"", "409 conflict"}})
-	f.runAt(t, "cluster", "set", "images", "--mode", "key", "--key", "^(.)", "--failover-after", "1m").
+	f.runAt(t, "clusters", "set", "images", "--mode", "key", "--key", "^(.)", "--failover-after", "1m").
 		check(t, 0, "cluster images: files with the same routing key now go to the same inbox; the pattern ^(.) finds the routing key; "+
 			"a file without a receipt may go to another inbox after 1m")
 	if !f.received(`PUT /v1/clusters/images {"mode":"key","key":"^(.)","failover_after":"1m0s"}`) {
 		t.Errorf("received %q", f.requests)
 	}
-	f.runAt(t, "cluster", "rm", "images", "--json").check(t, 0, "{", `  "removed": "images"`, "}")
-	got := f.runAt(t, "cluster", "rm", "images")
+	f.runAt(t, "clusters", "rm", "images", "--json").check(t, 0, "{", `  "removed": "images"`, "}")
+	got := f.runAt(t, "clusters", "rm", "images")
 	got.check(t, 1, "")
 	got.checkStderr(t, "the reason (conflict)")
 }

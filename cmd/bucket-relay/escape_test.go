@@ -33,7 +33,7 @@ func hostileLines(cmd *cobra.Command) (lines [][]string) {
 	path := strings.Fields(cmd.CommandPath())[1:]
 	// These flags keep a command from running for long, or let it get as far as its result.
 	path = append(path, map[string][]string{
-		"start": {"--config", escapes}, "bench": {"--workload", escapes}, "cluster set": {"--mode", "all"}, "send": {"--to", "c"},
+		"start": {"--config", escapes}, "bench": {"--workload", escapes}, "clusters set": {"--mode", "all"}, "send": {"--to", "c"},
 		"init": {"--http", escapes, "--dir", "relay", "--data-dir", "data"}, // fails, so it leaves no file that start could run
 	}[strings.Join(path, " ")]...)
 	if cmd.Flags().Lookup("yes") != nil {

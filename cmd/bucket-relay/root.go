@@ -11,7 +11,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/clustercmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/setupcmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/commands/statuscmd"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
@@ -60,7 +59,7 @@ func newRoot() *cobra.Command {
 		Args:          cobra.ArbitraryArgs, // so that helpOrUnknown sees them
 	})
 	addGroups(root, commandGroups(thisBuild().Version))
-	root.AddCommand(newMan(), setupcmd.NewPrepare(), clustercmd.NewCluster())
+	root.AddCommand(newMan(), setupcmd.NewPrepare())
 	checkArgs(root)
 	if build := windowsBuild(); build != 0 {
 		adaptToWindows(root, build)

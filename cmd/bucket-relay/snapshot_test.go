@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
-	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 // goldenSnapshot returns the snapshot that the node's tests use as a golden file.
@@ -47,7 +47,7 @@ func TestSnapshotInspect(t *testing.T) {
 		`00bb   collect:logs    `+ends+`  revoked`)
 
 	got := runLocal(t, "snapshot", "inspect", path, "--json")
-	var info node.SnapshotInfo
+	var info offline.SnapshotInfo
 	if err := json.Unmarshal([]byte(got.out), &info); err != nil || info.NetworkID != "net-1" || len(info.Clusters) != 2 {
 		t.Errorf("%v:\n%s", err, got.out)
 	}

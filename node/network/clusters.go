@@ -94,7 +94,7 @@ func (m *clusterCreator) loop(ctx context.Context) {
 // one, and the command that applies the configured values.
 func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, remedy string) {
 	spec := specOf(want)
-	command := message.RunOnMember("cluster set", message.Cluster(want.Name))
+	command := message.RunOnMember("clusters set", message.Cluster(want.Name))
 	var found []string
 	add := func(setting, current, configured string) {
 		found = append(found, fmt.Sprintf("%s is %s, configured %s", setting, cmp.Or(current, "unset"), cmp.Or(configured, "unset")))

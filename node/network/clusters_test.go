@@ -33,7 +33,7 @@ func awaitClusters(t *testing.T, n *testNode, want map[fsm.ClusterName]string) {
 func TestCompareClusterNamesTheSettingsAndTheCommand(t *testing.T) {
 	want := fsm.Cluster{Name: "c", Mode: fsm.ModeKey, Key: regexp.MustCompile("^(a)"), FailoverAfter: fsm.FailoverNever}
 	differences, remedy := compareCluster(want, httpapi.ClusterSpec{Mode: fsm.ModeKey, Key: "^(a)", FailoverAfter: "3s"})
-	if differences != "failover_after is 3s, configured never" || !strings.Contains(remedy, "`bucket-relay cluster set c --failover-after never`") {
+	if differences != "failover_after is 3s, configured never" || !strings.Contains(remedy, "`bucket-relay clusters set c --failover-after never`") {
 		t.Errorf("%s; %s", differences, remedy)
 	}
 	differences, remedy = compareCluster(want, httpapi.ClusterSpec{Mode: fsm.ModeAll, FailoverAfter: fsm.FailoverNever.String()})

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
@@ -286,7 +287,7 @@ func (m *machine) recoverNetwork(force bool) error {
 	w := m.world
 	m.stop()
 	defer w.start(m)
-	_, err := node.Recover(w.t.Context(), node.RecoverConfig{DataDir: m.path("data"), Force: force, Machine: w.Host(m.name).Machine()})
+	_, err := offline.Recover(w.t.Context(), offline.RecoverConfig{DataDir: m.path("data"), Force: force, Machine: w.Host(m.name).Machine()})
 	return err
 }
 

@@ -152,7 +152,7 @@ func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	for range 2 { // each restore advances the index by 10,000, as a long life of the network would
 		hub.mustChange("snapshot", "restore", snapshot)
 	}
-	hub.mustChange("cluster", "set", "orders", "--mode", "one")
+	hub.mustChange("clusters", "set", "orders", "--mode", "one")
 	shop.awaitBody("/v1/clusters", `"one"`)
 	out.put("before")
 	in.awaitFile("before")

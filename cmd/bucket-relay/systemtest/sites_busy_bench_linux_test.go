@@ -87,7 +87,7 @@ func startBusyFleet(t testing.TB, count int) *busyFleet {
 	t.Helper()
 	f := &busyFleet{simulatedFleet: startFleet(t, count)}
 	f.hub.http = withLocalToken(f.hub)
-	f.hub.mustChange("cluster", "set", "shops", "--mode", "all")
+	f.hub.mustChange("clusters", "set", "shops", "--mode", "all")
 	for _, s := range f.sites {
 		s.serveInbox()
 		f.senders = append(f.senders, s.newSender())

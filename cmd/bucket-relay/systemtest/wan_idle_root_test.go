@@ -28,7 +28,7 @@ func TestIdleClientNodeStaysWithinItsBudget(t *testing.T) {
 	w.start()
 
 	// End the site's first poll, which began before the collector was registered.
-	w.mustChange("cluster", "set", "other", "--mode", "one")
+	w.mustChange("clusters", "set", "other", "--mode", "one")
 	// The first intervals may contain traffic of the start. Each is long enough for the collector to
 	// become absent if its heartbeats were lost.
 	w.link.ResetCounts()

@@ -12,11 +12,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
 	"github.com/bucket-relay/bucket-relay/node/network/fleet"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/sending/restored"
 	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
@@ -104,7 +104,7 @@ func (a Archive) Draft(r Result) (config.Draft, error) {
 // new generation.
 func (a Archive) nodeState(o Options) ([]Entry, error) {
 	identity := a.entry(a.identityFile())
-	table, err := node.InspectSnapshot(bytes.NewReader(a.Snapshot))
+	table, err := offline.InspectSnapshot(bytes.NewReader(a.Snapshot))
 	if err != nil {
 		return nil, err
 	}

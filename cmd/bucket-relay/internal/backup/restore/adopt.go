@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 // AdoptSites restores the snapshot, if there is one, while the sites still reject the member. They therefore never
@@ -48,7 +48,7 @@ func formAndAdopt(ctx context.Context, member *httpapi.Client, req httpapi.SiteA
 }
 
 // WithoutRevoked removes the sites that the snapshot revokes from the request, because they no longer wait once it is restored.
-func WithoutRevoked(req httpapi.SiteAdoption, plan httpapi.AdoptedSites, saved node.SnapshotInfo) httpapi.SiteAdoption {
+func WithoutRevoked(req httpapi.SiteAdoption, plan httpapi.AdoptedSites, saved offline.SnapshotInfo) httpapi.SiteAdoption {
 	req.Revoke = nil
 	for _, s := range plan.Sites {
 		if s.Revoked && !IsRevokedIn(saved, s.Token) {
@@ -59,6 +59,6 @@ func WithoutRevoked(req httpapi.SiteAdoption, plan httpapi.AdoptedSites, saved n
 }
 
 // IsRevokedIn reports whether a snapshot lists a token id as revoked.
-func IsRevokedIn(saved node.SnapshotInfo, token string) bool {
-	return slices.ContainsFunc(saved.Tokens, func(t node.SnapshotToken) bool { return t.ID == token && t.Revoked })
+func IsRevokedIn(saved offline.SnapshotInfo, token string) bool {
+	return slices.ContainsFunc(saved.Tokens, func(t offline.SnapshotToken) bool { return t.ID == token && t.Revoked })
 }

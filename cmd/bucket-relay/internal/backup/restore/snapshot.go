@@ -11,7 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 // StandardStream is the file name that stands for standard input or output.
@@ -35,7 +35,7 @@ func Snapshot(ctx context.Context, to *httpapi.Client, snap []byte, force bool) 
 }
 
 // ReadSnapshot reads and verifies the snapshot in a file, or on standard input for StandardStream.
-func ReadSnapshot(c *cli.Call, name string) (snap []byte, info node.SnapshotInfo, err error) {
+func ReadSnapshot(c *cli.Call, name string) (snap []byte, info offline.SnapshotInfo, err error) {
 	if name == StandardStream {
 		snap, err = io.ReadAll(c.Stdin)
 	} else {
@@ -44,7 +44,7 @@ func ReadSnapshot(c *cli.Call, name string) (snap []byte, info node.SnapshotInfo
 	if err != nil {
 		return nil, info, err
 	}
-	info, err = node.InspectSnapshot(bytes.NewReader(snap))
+	info, err = offline.InspectSnapshot(bytes.NewReader(snap))
 	if err != nil {
 		return nil, info, fmt.Errorf("%s: %w", name, err)
 	}

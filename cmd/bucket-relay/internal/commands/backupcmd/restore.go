@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
-	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
@@ -124,7 +124,7 @@ func (f *restoreFlags) run(ctx context.Context, c *cli.Call) error {
 	if archive, err = f.applyUser(archive); err != nil {
 		return err
 	}
-	table, err := node.InspectSnapshot(bytes.NewReader(archive.Snapshot))
+	table, err := offline.InspectSnapshot(bytes.NewReader(archive.Snapshot))
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func readArchive(c *cli.Call) (backup.Archive, error) {
 }
 
 // checkMembers prevents two networks with one id, as far as this machine can detect the other one.
-func (f *restoreFlags) checkMembers(ctx context.Context, progress io.Writer, self backup.Manifest, members []node.SnapshotNode) error {
+func (f *restoreFlags) checkMembers(ctx context.Context, progress io.Writer, self backup.Manifest, members []offline.SnapshotNode) error {
 	if f.Rejoin {
 		return nil
 	}

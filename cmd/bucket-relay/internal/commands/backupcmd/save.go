@@ -16,10 +16,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
@@ -210,6 +210,6 @@ func findSource(ctx context.Context, member *httpapi.Client, cfg config.Config) 
 		return s, err
 	}
 	s.Snapshot = snapshot.Bytes()
-	_, err = node.InspectSnapshot(&snapshot)
+	_, err = offline.InspectSnapshot(&snapshot)
 	return s, err
 }

@@ -104,18 +104,6 @@ func printClusters(w io.Writer, table httpapi.Clusters, labels collectorLabels) 
 	cli.PrintOr(w, out, "there are no clusters")
 }
 
-// NewCluster returns the command cluster, which is the released name for the subcommands of clusters.
-func NewCluster() *cobra.Command {
-	return cli.ParentCommand(&cobra.Command{
-		Use:    "cluster",
-		Hidden: true,
-		Short:  "Create, change or remove a cluster",
-		Long: `Create, change or remove a cluster. A cluster is a named group of collectors to
-which rules route files. When a collector registers for a cluster that does not
-exist, the cluster is created automatically with mode all.`,
-	}, newClusterSet(), newClusterRemove())
-}
-
 func newClusterSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",

@@ -14,8 +14,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
-	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 const dataDirVar = "BUCKET_RELAY_DATA_DIR"
@@ -51,7 +51,7 @@ the token in the data directory. That token lasts about a month.`,
 		Example: `  sudo bucket-relay recover
   sudo bucket-relay recover --yes`,
 	}
-	var cfg node.RecoverConfig
+	var cfg offline.RecoverConfig
 	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", os.Getenv(dataDirVar), "the node's data directory ($"+dataDirVar+"; default: data_dir in the configuration)")
 	cmd.Flags().BoolVar(&cfg.Force, "force", false, "recover even if other members respond")
 	yes := cmd.Flags().Bool("yes", false, "perform the recovery instead of a dry run")
@@ -70,13 +70,13 @@ the token in the data directory. That token lasts about a month.`,
 			return cli.Usage(fmt.Errorf("--data-dir: %w", err))
 		}
 		cfg.DryRun = !*yes
-		found, err := node.Recover(ctx, cfg)
+		found, err := offline.Recover(ctx, cfg)
 		if found.NodeID == "" { // no raft state was read
 			return err
 		}
 		err = errors.Join(err, cli.Show(c, found, nil, printRecovery))
 		switch {
-		case errors.Is(err, node.ErrOthersAnswer):
+		case errors.Is(err, offline.ErrOthersAnswer):
 			return fmt.Errorf("%w\nIf they and this node are a majority of the voters, no recovery is needed: start this node. Otherwise stop them first, or add --force", err)
 		case err != nil:
 			return err
@@ -87,7 +87,7 @@ the token in the data directory. That token lasts about a month.`,
 	})
 }
 
-func printRecovery(w io.Writer, r node.Recovery) {
+func printRecovery(w io.Writer, r offline.Recovery) {
 	fmt.Fprintf(w, "node %s (%s) of network %s\n", console.Printable(r.Name), console.Printable(r.NodeID), console.Printable(r.NetworkID))
 	fmt.Fprintf(w, "last index %d, term %d, generation %d\n", r.LastIndex, r.LastTerm, r.Generation)
 	var names []string

@@ -16,8 +16,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 // NewSnapshot returns the command snapshot.
@@ -51,7 +51,7 @@ synced to disk, so it never holds a partial snapshot.`,
 		if err := c.Node.SaveSnapshot(ctx, &snap); err != nil {
 			return err
 		}
-		info, err := node.InspectSnapshot(bytes.NewReader(snap.Bytes()))
+		info, err := offline.InspectSnapshot(bytes.NewReader(snap.Bytes()))
 		if err != nil {
 			return fmt.Errorf("%s returned an incomplete or invalid snapshot, so nothing was written: %w", c.Node.Addr(), err)
 		}
@@ -122,17 +122,17 @@ the snapshot is read from standard input. No running node is required.`,
 	wide := cli.WideFlag(cmd)
 	return cli.LocalCommand(cmd, func(_ context.Context, c *cli.Call) error {
 		_, info, err := readSnapshot(c)
-		return cli.Show(c, info, err, func(w io.Writer, info node.SnapshotInfo) { printSnapshot(w, info, *wide) })
+		return cli.Show(c, info, err, func(w io.Writer, info offline.SnapshotInfo) { printSnapshot(w, info, *wide) })
 	})
 }
 
 // readSnapshot reads and verifies the snapshot named by the command's argument.
-func readSnapshot(c *cli.Call) ([]byte, node.SnapshotInfo, error) {
+func readSnapshot(c *cli.Call) ([]byte, offline.SnapshotInfo, error) {
 	return restore.ReadSnapshot(c, c.Args[0])
 }
 
 // contents summarizes a snapshot in one line.
-func contents(s node.SnapshotInfo) string {
+func contents(s offline.SnapshotInfo) string {
 	collectors := 0
 	for _, c := range s.Clusters {
 		collectors += len(c.Collectors)
@@ -142,10 +142,10 @@ func contents(s node.SnapshotInfo) string {
 		console.Count(len(s.Nodes), "node", "nodes"), console.Count(len(s.Tokens), "token", "tokens"))
 }
 
-func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
+func printSnapshot(w io.Writer, s offline.SnapshotInfo, wide bool) {
 	fmt.Fprintln(w, contents(s))
 	nodes := console.NewTable("NODE", "HTTP", "NODE ID")
-	slices.SortFunc(s.Nodes, func(a, b node.SnapshotNode) int { return httpapi.CompareNames(a.Name, b.Name) })
+	slices.SortFunc(s.Nodes, func(a, b offline.SnapshotNode) int { return httpapi.CompareNames(a.Name, b.Name) })
 	for _, n := range s.Nodes {
 		nodes.Add(n.Name, n.HTTP, n.NodeID)
 	}
@@ -153,7 +153,7 @@ func printSnapshot(w io.Writer, s node.SnapshotInfo, wide bool) {
 	collectors := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, c := range s.Clusters {
 		clusters.Add(c.Name, c.Mode, c.Key, view.Failover(c.FailoverAfter))
-		slices.SortFunc(c.Collectors, func(a, b node.SnapshotCollector) int {
+		slices.SortFunc(c.Collectors, func(a, b offline.SnapshotCollector) int {
 			return httpapi.CompareNames(cmp.Or(a.Name, a.ID), cmp.Or(b.Name, b.ID))
 		})
 		for _, m := range c.Collectors {

@@ -88,7 +88,6 @@ func NewBench(version string) *cobra.Command {
 		"comma-separated workloads to measure")
 	cmd.Flags().IntVar(&o.cfg.Runs, "runs", 3, "number of runs; --quick changes the default to 1")
 	cmd.Flags().Float64Var(&o.scale, "scale", 1, "multiply the number of files, or the size of the large file, by this factor")
-	cmd.Flags().Bool("drain", true, "no effect: the backlog is always drained")
 	cmd.Flags().BoolVar(&o.quick, "quick", false, "use fewer and smaller files, and one run")
 	cmd.Flags().StringVar(&o.ext4, "ext4", "", "measure on an ext4 image of this size, such as 8GiB; needs root and Linux")
 	cmd.Flags().StringVar(&o.xfs, "xfs", "", "like --ext4, with an XFS image")
@@ -96,7 +95,6 @@ func NewBench(version string) *cobra.Command {
 	cmd.Flags().BoolVar(&o.cfg.Key, "key", false, "give the nodes a network key, so that they use TLS")
 	cmd.Flags().Uint64Var(&o.cfg.Seed, "seed", 1, "seed for the random file content")
 	cmd.Flags().BoolVar(&o.markdown, "markdown", false, "print the table as Markdown")
-	_ = cmd.Flags().MarkHidden("drain") // accepted for scripts written for version 0.2.0
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.CompleteFlag(cmd, "profile", cli.Directories)
 	cli.CompleteFlag(cmd, "workload", cli.OneOf("small", "medium", "large", "latency", "queue", "backlog", "ordered", "ordered-backlog",

@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -163,8 +163,8 @@ In an outbox with 'ready: done-file', each file needs a new .done file.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}, func(ctx context.Context, c *cli.Call) error {
-		done, err := node.UnpackOutbox(ctx, c.Args[0])
-		if err != nil && done == (node.Unpacked{}) {
+		done, err := offline.UnpackOutbox(ctx, c.Args[0])
+		if err != nil && done == (offline.Unpacked{}) {
 			return err
 		}
 		if err = errors.Join(err, cli.Show(c, done, nil, printUnpacked)); err != nil {
@@ -174,7 +174,7 @@ In an outbox with 'ready: done-file', each file needs a new .done file.`,
 	})
 }
 
-func printUnpacked(w io.Writer, u node.Unpacked) {
+func printUnpacked(w io.Writer, u offline.Unpacked) {
 	fmt.Fprintf(w, "%s back in the outbox\n", console.Count(u.Files, "file is", "files are"))
 	if u.Renamed > 0 {
 		fmt.Fprintf(w, "%s renamed because a newer file has the same name\n", console.Count(u.Renamed, "file was", "files were"))

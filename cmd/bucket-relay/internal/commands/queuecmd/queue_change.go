@@ -304,8 +304,6 @@ type cancelFlags struct {
 
 func (f *cancelFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.isSet, "cancel", false, "cancel the jobs for a whole cluster, also at the workers")
-	cmd.Flags().BoolVar(&f.isSet, "withdraw", false, "the same as --cancel")
-	_ = cmd.Flags().MarkHidden("withdraw") // accepted for scripts written for version 0.11.0
 	cmd.Flags().StringVar(&f.name, "name", "", "with --cancel, select files whose names match this pattern, such as '*.avi', or '*/*.avi' in subdirectories")
 	cmd.Flags().BoolVar(&f.running, "running", false, "with --cancel, also end the running attempts")
 	cli.NoCompletion(cmd, "name")

@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node"
+	"github.com/bucket-relay/bucket-relay/node/network/offline"
 )
 
 func newSitesAdopt() *cobra.Command {
@@ -56,7 +56,7 @@ every site that has reported is adopted.`,
 	cli.CompleteFlag(cmd, "snapshot", cli.AnyFiles)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) (err error) {
 		var snap []byte
-		var saved node.SnapshotInfo
+		var saved offline.SnapshotInfo
 		if *file != "" {
 			if req.Network != "" {
 				return cli.Usage(errors.New("give either --snapshot or --network"))
@@ -92,7 +92,7 @@ every site that has reported is adopted.`,
 }
 
 // printAdoption prints the result. saved is zero without a snapshot.
-func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved node.SnapshotInfo) {
+func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved offline.SnapshotInfo) {
 	t := console.NewTable("SITE", "TOKEN", "ADDRESS", "SCOPES", "ACTION")
 	for _, s := range result.Sites {
 		action := "adopt"
