@@ -30,7 +30,7 @@ func ParseImageSize(text string) (int64, error) {
 		return 0, nil
 	}
 	n, err := humanize.ParseBytes(text)
-	if err != nil || n > math.MaxInt64 {
+	if err != nil || n == 0 || n > math.MaxInt64 {
 		return 0, errors.New("want a size such as 512MiB or 8GiB")
 	}
 	if n < minImageBytes {
