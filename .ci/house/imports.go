@@ -147,10 +147,9 @@ var allowedImports = map[string][]string{
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
-	"spool/outbox":          {"=spool", "spool/disk", "spool/outbox/versions", "spool/outbox/version1", "spool/outbox/intake"},
+	"spool/outbox":          {"=spool", "spool/disk", "spool/outbox/versions", "spool/outbox/intake"},
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/versions": {"=spool", "spool/disk"},
-	"spool/outbox/version1": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
 	"spool/connector/each": {
 		"=spool", "spool/disk", "spool/outbox/intake", "spool/connector", "=spool/connector/remote",

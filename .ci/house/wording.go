@@ -43,7 +43,6 @@ var withoutStructure = map[string]string{
 	"node/internal/display/stored.go":       "its pattern finds the collector in a stored command",
 	"node/keyring/ca.go":                    "the name of a certificate authority only looks like the start of a command",
 	"spool/connector/each/lost.go":          "a dead letter stores its reason as a sentence",
-	"spool/outbox/version1/claimed.go":      "the text is a file for the operators of older versions",
 	"spool/connector/remote/sftp/upload.go": "a dead letter stores its reason as a sentence",
 }
 

@@ -47,6 +47,8 @@ func (o *Outboxes) Check() {
 		r := d.role // the check of an earlier directory may have closed it
 		switch {
 		case r == nil || !r.responds(o.node.Mounts.Host()):
+		case r.mustReopen.Load():
+			o.closeToReopen(d)
 		case d.state == stateDraining:
 			o.checkDraining(d)
 		case r.hostErr != nil:
@@ -59,6 +61,17 @@ func (o *Outboxes) Check() {
 	_ = o.openPending(diskguard.CheckWait) // Statuses reports the errors
 	o.openWaiting()
 	o.dirs.survey()
+}
+
+// closeToReopen closes the role of a directory, which the current check then opens again.
+func (o *Outboxes) closeToReopen(d *outboxDir) {
+	if d.state == stateDraining {
+		o.postpone(d)
+		return
+	}
+	r := d.role
+	o.dirs.enter(d, statePending, nil, diskguard.ErrOpening)
+	r.closeWithin(o.life, replacedCloseTime)
 }
 
 // run gives a directory a role that has just been opened.

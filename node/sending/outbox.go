@@ -77,6 +77,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	settings := o.outboxConfig(c)
 	settings.OpenDir = monitor.Wrap(settings.OpenDir)
 	settings.Logger = log
+	settings.RouteOld = o.router.currentRoutesOf(c).RouteOld
 	copies := copydir.NewCopies()
 	if c.Copy != "" {
 		settings.Observer = copies

@@ -127,6 +127,7 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 		network:       cfg.Network,
 		pauses:        paused,
 		retainingHere: cfg.RetainingHere,
+		checkSoon:     o.checkSoon,
 		reroute:       make(chan struct{}, 1),
 	}
 	o.Router.Restored, err = openHold(cfg, o.Router.routeSoon)

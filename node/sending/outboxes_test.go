@@ -3,9 +3,11 @@ package sending
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -21,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// staticNetwork is a Network with one collector, c1 of cluster c. Tests must not send it any file.
+// staticNetwork is a Network with one collector, c1 of cluster c, which is unreachable.
 type staticNetwork struct{}
 
 func (staticNetwork) ID() string                      { return "" }
@@ -85,4 +87,48 @@ func TestOutboxIsNotRecreatedDuringItsRemoval(t *testing.T) {
 	if err := r.outbox.CheckLocation(); !errors.Is(err, outbox.ErrRemoved) {
 		t.Errorf("the outbox was reopened: %v", err)
 	}
+}
+
+// lateNetwork is a staticNetwork whose table is empty until hasTable is set.
+type lateNetwork struct {
+	staticNetwork
+	hasTable atomic.Bool
+}
+
+func (n *lateNetwork) Table() (fsm.Table, <-chan struct{}) {
+	if !n.hasTable.Load() {
+		return fsm.Table{}, nil
+	}
+	return n.staticNetwork.Table()
+}
+
+func TestOldClaimIsConvertedWhenTheTableArrives(t *testing.T) {
+	t.Parallel()
+	nw := new(lateNetwork)
+	o, r := mustStartIn(t, nw)
+	relay := filepath.Join(r.cfg.Spool, ".relay")
+	entry := spool.ID{Epoch: 7, Seq: 1}.FileName("a")
+	o.closeToReopen(o.dirs.currentAt(r.cfg.Spool))
+	if err := os.Mkdir(filepath.Join(relay, "claimed"), 0o750); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.MustWrite(t, filepath.Join(relay, "claimed", entry), "text")
+	nodetest.Eventually(t, "the claim to be reported", func() (bool, string) {
+		o.Check()
+		roles := o.dirs.roles()
+		return len(roles) == 1 && len(roles[0].outbox.Stats().Waiting) == 1, fmt.Sprint(o.Statuses())
+	})
+
+	nw.hasTable.Store(true)
+	o.Router.route()
+	select {
+	case <-o.Moved():
+	default:
+		t.Fatal("no check was requested")
+	}
+	nodetest.Eventually(t, "the claim to be queued under its id", func() (bool, string) {
+		o.Check()
+		_, err := os.Stat(filepath.Join(relay, "queues", "c@c1", entry))
+		return err == nil && len(o.dirs.roles()) == 1, fmt.Sprint(err)
+	})
 }

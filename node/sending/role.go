@@ -48,6 +48,7 @@ type role struct {
 	swept      atomic.Uint64                   // files that were removed from the archive
 	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
 	scanned    atomic.Bool                     // the last scan of a stopping node is complete
+	mustReopen atomic.Bool                     // see [outbox.Outbox.CanConvert]
 	unfinished atomic.Pointer[[]string]        // the hidden files that Flush waits for; nil before Flush
 	final      atomic.Pointer[Backlog]         // the files that stayed; nil until the outbox is closed
 }

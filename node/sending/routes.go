@@ -28,6 +28,7 @@ type Router struct {
 	pauses        *pauses
 	pools         commandPools
 	retainingHere func() map[fsm.CollectorID]bool // may be nil
+	checkSoon     func()                          // requests a check of the directories
 	reroute       chan struct{}                   // capacity 1: the routes are outdated, although the table is the same
 
 	mu sync.Mutex // held while routes are given to the uploaders, so that the newest win
@@ -74,6 +75,11 @@ func (rt *Router) route() {
 		}
 		rules.Ready = r.cfg.Ready // a former outbox keeps its mode, and only .done files make temporary names safe
 		routes := rt.routesOf(rules, table)
+		if r.outbox.CanConvert(routes.RouteOld) { // with the new routes, newer files would overtake the old ones
+			r.mustReopen.Store(true)
+			rt.checkSoon()
+			continue
+		}
 		r.uploader.SetRoutes(routes)
 		if r.copying != nil {
 			r.copying.SetRoutes(copierRoutes(routes))
@@ -102,6 +108,12 @@ func (rt *Router) SetDown() {
 	for _, r := range rt.dirs.roles() {
 		r.uploader.SetDown(down)
 	}
+}
+
+// currentRoutesOf is routesOf with the current table.
+func (rt *Router) currentRoutesOf(c config.Uploader) delivery.Routes {
+	table, _ := rt.network.Table()
+	return rt.routesOf(c, table)
 }
 
 // routesOf builds the routes of an outbox.

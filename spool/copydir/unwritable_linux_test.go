@@ -34,7 +34,7 @@ func (r *rig) rejectBelow(target, dir string) (delivered []string) {
 }
 
 func (r *rig) retryDead() {
-	_, err := r.box.DeadLetters().Retry(r.t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true }, nil)
+	_, err := r.box.DeadLetters().Retry(r.t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true })
 	r.must(err)
 	r.settle()
 }

@@ -77,7 +77,7 @@ func TestMarkerWaitsForTheBacklogAndForUnfinishedAndFailedFiles(t *testing.T) {
 		r.must(err)
 		r.settle()
 		r.wantNext(first)
-		_, err = r.box.DeadLetters().Retry(r.t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true }, nil)
+		_, err = r.box.DeadLetters().Retry(r.t.Context(), outbox.AllDead, func(outbox.Dead) bool { return true })
 		r.must(err)
 		r.wantNext(first, "b=2")
 		r.wantNext(first, "DONE=")

@@ -169,7 +169,7 @@ func TestRetryKeepsTheAgeAndRestartsMaxAge(t *testing.T) {
 		time.Sleep(time.Hour)
 		o.stop()
 		o = openAging(t, d)
-		if n, err := o.dead.Retry(t.Context(), AllDead, func(Dead) bool { return true }, admitAll); n != 1 {
+		if n, err := o.dead.Retry(t.Context(), AllDead, func(Dead) bool { return true }); n != 1 {
 			t.Fatal(n, err)
 		}
 		for range 2 {

@@ -187,7 +187,7 @@ func (a *archive) move(from disk.Dir, at string, it Item) error {
 	return err
 }
 
-// isLinkOrCopy reports whether the file name in d is a link to the item or a copy of it. Version 1
+// isLinkOrCopy reports whether the file name in d is a link to the item or a copy of it. Format version 1
 // created links when it retried a dead letter, and without queue links each queue has a copy.
 func isLinkOrCopy(d disk.Dir, name string, from disk.Dir, at string, it Item) bool {
 	st, err := d.Stat(name)

@@ -60,7 +60,7 @@ func (b *Barrier) IsFinished(countEnded func(q *Queue, covers func(*RetainedFile
 // holdsForAll reports whether a condition holds for each queue with its last awaited seq, and no file has moved meanwhile.
 func (b *Barrier) holdsForAll(holds func(q *Queue, last uint64) bool) bool {
 	_, before := b.bounds("")
-	if b.o.ids.watermark() < before || b.o.adopter.remaining.Load() {
+	if b.o.ids.watermark() < before || len(b.o.unconverted.files) > 0 {
 		return false
 	}
 	for _, q := range b.o.Queues() {

@@ -242,7 +242,7 @@ func (cl *claimer) abandonClaim(c *claimBatch, f *claim, err error) {
 		return
 	}
 	cl.log.Warn("cannot move a file into its queues, will retry", "item", f.id, "name", f.Name, "err", err)
-	if c.source != nil && c.source.kind == deliveryQueue && cl.ordered {
+	if c.source != nil && cl.ordered {
 		c.source.Return(f.sourceItem)
 	} else if c.source != nil {
 		time.AfterFunc(cl.settle, func() {
@@ -275,9 +275,6 @@ func (cl *claimer) prepareItems(c *claimBatch, f *claim) error {
 	body := ""
 	if len(f.To) > 1 {
 		body = bodyName(f.id)
-		if err := cl.removeV1QueueLinks(c, f); err != nil {
-			return err
-		}
 	}
 	f.items = slices.Grow(f.items, len(f.To))
 	for _, to := range f.To {
@@ -314,12 +311,12 @@ func newItem(f *claim, in *Queue, fixed bool, body string) Item {
 		queue:    in,
 		body:     body,
 	}
-	if source := f.sourceItem.queue; source != nil && source.kind == deliveryQueue {
+	if f.sourceItem.queue != nil {
 		it.Since = f.sourceItem.Since
 		it.AgedFrom = f.sourceItem.AgedFrom
 	}
-	if fixed && !it.FromVersion1() {
-		it.ID.Seq |= fixedBit
+	if fixed {
+		it.ID = withFixedBit(it.ID)
 	}
 	return it
 }

@@ -22,6 +22,9 @@ type Config struct {
 	MaxAge time.Duration
 	// VersionBytes limits the space for previous versions; see [Outbox.Versions]. 0 keeps none.
 	VersionBytes int64
+	// RouteOld chooses the queues for the files of format version 1, which Open converts. A file without a queue stays in
+	// place, and Stats counts it with its reason; see [Outbox.CanConvert]. If RouteOld is nil, all such files stay.
+	RouteOld OldRoute
 	// Observer may be nil. Otherwise Open reads all queues, to report the files of earlier runs to it.
 	Observer Observer
 	// Logger receives log records. If it is nil, they are discarded.

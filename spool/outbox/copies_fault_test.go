@@ -5,7 +5,6 @@ package outbox
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -18,7 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
 // noLinkCountDir is a file system that does not count links.
@@ -135,13 +133,10 @@ func TestUnpackLosesNoFileAfterAnyDiskFault(t *testing.T) {
 				}
 			}
 			m.wantNames("back in the outbox", names, "a", "both", "both~2")
-			if _, err := os.Lstat(filepath.Join(m.dir, relayName, version1.ClaimedName)); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("version 1 is still locked out: %v", err)
-			}
 			m.must(m.open())
 			var dead []Dead
 			m.must(m.o.DeadLetters().Each(t.Context(), AllDead, func(d Dead) error { dead = append(dead, d); return nil }))
-			if len(dead) != 1 || dead[0].Queue != "" || len(dead[0].Reason.Pending) != 2 {
+			if len(dead) != 2 || dead[0].Queue == dead[1].Queue {
 				t.Errorf("dead letters: %+v", dead)
 			}
 			m.close()

@@ -16,8 +16,7 @@ import (
 )
 
 // A dead letter is stored in dead/<queue>/ under the name that it had in its queue. Its reason is
-// stored beside it as <epoch>.<seq>-why.<name>, which cannot be the name of a queued file. Dead
-// letters of version 1 are directly in dead/; see version1.go.
+// stored beside it as <epoch>.<seq>-why.<name>, which cannot be the name of a queued file.
 
 // Reason records why a file became a dead letter. It is stored beside the file as JSON.
 type Reason struct {
@@ -27,7 +26,7 @@ type Reason struct {
 	Cluster   string `json:"cluster,omitempty"`
 	Collector string `json:"collector,omitempty"` // the collector that reported the failure
 	// Delivered lists the collectors that have the file, and Pending the collectors that a retry is for.
-	// Version 1 stored both. A file in a collector's queue is for that collector only.
+	// Only a dead letter from format version 1 has Delivered. A file in a collector's queue is for that collector only.
 	Delivered []string  `json:"delivered,omitempty"`
 	Pending   []string  `json:"owed,omitempty"`
 	Attempts  int       `json:"attempts"`
@@ -44,7 +43,7 @@ type Reason struct {
 type Dead struct {
 	ID    spool.ID
 	Name  string
-	Queue string // "" for a dead letter of version 1
+	Queue string
 	Size  int64
 	// Reason contains only an error text if the reason file cannot be read.
 	Reason Reason

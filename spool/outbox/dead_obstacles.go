@@ -83,7 +83,7 @@ func (dl *DeadLetters) Obstacles() []Obstacle {
 // AwaitsRepair reports whether a dead letter is retried without an operator when its obstacle is gone. In an ordered
 // outbox it would arrive out of order, and after Config.MaxAge too late.
 func (d Dead) AwaitsRepair() bool {
-	if d.Queue == "" || d.Reason.Obstacle == "" {
+	if d.Reason.Obstacle == "" {
 		return false
 	}
 	o := d.item.queue.o

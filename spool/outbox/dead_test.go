@@ -47,7 +47,7 @@ func anyDead(Dead) bool { return true }
 
 func mustRetry(t *testing.T, o *Outbox, n int) {
 	t.Helper()
-	if done, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, toPending); done != n || err != nil {
+	if done, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead); done != n || err != nil {
 		t.Fatalf("retried %d, want %d: %v", done, n, err)
 	}
 }

@@ -16,8 +16,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
 // DeadLetters lists, retries and removes the dead letters of an outbox. [Queue.DeadLetter] creates them.
@@ -36,13 +34,13 @@ type DeadLetters struct {
 	// directory that is not empty is open.
 	dirs   *queueSet
 	queues *queueSet // the targets of a retry
-	claims *claimer  // retries the dead letters of version 1
+	ids    *idAllocator
 
-	changeMu   sync.Mutex   // serializes retries and removals; lock order: changeMu before claims.mu
+	changeMu   sync.Mutex   // serializes retries and removals
 	setAsideMu sync.RWMutex // read-locked from a dead letter's timestamp until it is stored
 
 	mu     sync.Mutex     // never held while the disk is used
-	counts map[string]int // guarded by mu: dead letters by queue; "" is version 1
+	counts map[string]int // guarded by mu: dead letters by queue
 
 	// The mutexes of these fields are acquired last.
 	obstacles  obstacleCounts
@@ -54,7 +52,7 @@ type DeadLetters struct {
 type DeadEntry struct {
 	ID    spool.ID
 	Name  string
-	Queue string // "" for a dead letter of version 1
+	Queue string
 }
 
 // DeadSelector selects dead letters by their directory entries. Only the selected dead letters
@@ -96,9 +94,6 @@ func (dl *DeadLetters) eachNoWait(ctx context.Context, selects DeadSelector, vis
 }
 
 func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSelector, visit func(Dead) error) error {
-	if queue == "" {
-		return dl.eachV1(ctx, selects, visit)
-	}
 	dq, err := dl.dirs.open(queue, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -133,13 +128,11 @@ func (dl *DeadLetters) eachIn(ctx context.Context, queue string, selects DeadSel
 const deadBatch = 512
 
 // Retry returns the selected dead letters that match to their queues under new ids, and returns their
-// number. admit chooses the recipients for dead letters of version 1.
+// number.
 //
 // A copy that still differs from its receipt stays, and the error then wraps ErrDiffers. Under a new id it would
 // block an ordered queue, and its collector could no longer say what has happened to the delivered file.
-func (dl *DeadLetters) Retry(
-	ctx context.Context, selects DeadSelector, match func(Dead) bool, admit func(intake.File) intake.File,
-) (int, error) {
+func (dl *DeadLetters) Retry(ctx context.Context, selects DeadSelector, match func(Dead) bool) (int, error) {
 	var differs error
 	isRetried := func(d Dead) bool {
 		if !match(d) {
@@ -152,9 +145,6 @@ func (dl *DeadLetters) Retry(
 		return true
 	}
 	n, err := dl.eachBatch(ctx, selects, isRetried, func(queue string, ds []Dead) (int, error) {
-		if queue == "" {
-			return dl.retryV1(ctx, ds, admit)
-		}
 		to, err := dl.queues.get(queue)
 		if err != nil {
 			return 0, err
@@ -180,7 +170,7 @@ func (dl *DeadLetters) requeue(ctx context.Context, ds []Dead, m *move) ([]Item,
 	moved, _, err := m.source.move(ctx, items, m)
 	for i := range moved {
 		it := &moved[i]
-		it.Since = dl.claims.ids.claimedAt(it.firstClaim.epoch, it.firstClaim.seq)
+		it.Since = dl.ids.claimedAt(it.firstClaim.epoch, it.firstClaim.seq)
 		it.AgedFrom = time.Now() // the file may have been dead-lettered for its age
 		it.retried = it.AgedFrom
 		it.Urgent = m.target.isUrgent(it.Name)
@@ -199,7 +189,7 @@ func (d Dead) firstClaim() fileKey {
 // stillDiffers reports whether d is a differing copy whose delivered content has not been restored.
 // The queue reports a file or a receipt that cannot be read.
 func (d Dead) stillDiffers(ctx context.Context) bool {
-	if d.Queue == "" || d.Reason.Code != CodeDiffers {
+	if d.Reason.Code != CodeDiffers {
 		return false
 	}
 	r, err := d.item.queue.recordOf(d.item)
@@ -215,9 +205,6 @@ func (dl *DeadLetters) Remove(ctx context.Context, selects DeadSelector, match f
 }
 
 func (dl *DeadLetters) remove(ctx context.Context, queue string, ds []Dead) (int, error) {
-	if queue == "" {
-		return dl.removeV1(ds)
-	}
 	dq, err := dl.dirs.open(queue, false)
 	if err != nil {
 		return 0, err
@@ -287,15 +274,8 @@ func itemsOf(ds []Dead) []Item {
 // load counts the dead letters and cleans up after a crash.
 func (dl *DeadLetters) load() error {
 	return disk.Each(dl.dir, func(e disk.Entry) error {
-		_, _, _, isFile := spool.CutFileName(e.Name)
 		queue := queueOfEntry(dl.dir, e.Name)
-		_, _, isQueue := CutQueueName(queue)
-		switch {
-		case isFile && !version1.IsReason(dl.dir, e.Name):
-			dl.addCount("", 1)
-		case isFile:
-			return version1.DropOrphan(dl.dir, e.Name)
-		case e.Type.IsDir() && isQueue:
+		if _, _, isQueue := CutQueueName(queue); isQueue && e.Type.IsDir() {
 			return dl.loadQueue(queue)
 		}
 		return nil
@@ -356,14 +336,14 @@ func (dl *DeadLetters) addCount(queue string, n int) {
 	}
 }
 
-// queueNames returns the names of the queues that have dead letters. "" stands for version 1.
+// queueNames returns the names of the queues that have dead letters.
 func (dl *DeadLetters) queueNames() []string {
 	dl.mu.Lock()
 	defer dl.mu.Unlock()
 	return slices.Collect(maps.Keys(dl.counts))
 }
 
-// countsByQueue returns the number of dead letters of each queue. "" stands for version 1.
+// countsByQueue returns the number of dead letters of each queue.
 func (dl *DeadLetters) countsByQueue() map[string]int {
 	dl.mu.Lock()
 	defer dl.mu.Unlock()
@@ -393,9 +373,6 @@ func (dl *DeadLetters) RemoveObsolete(ctx context.Context, selects DeadSelector,
 
 // Digest reads the content of a dead letter. It may be called only by a function that is given the dead letter.
 func (d Dead) Digest() (spool.Digest, error) {
-	if d.Queue == "" {
-		return spool.Digest{}, errors.ErrUnsupported // version 1
-	}
 	f, st, err := d.item.queue.open(d.item)
 	if err != nil {
 		return spool.Digest{}, err

@@ -29,10 +29,9 @@
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON
 //	    done/<id>.<name>                  the .done file of a file that is being claimed
 //	    resend-<n>, resent/               copies of archived files, and their originals' paths; see resend.go
-//	    claimed                           locks out older builds; see package version1
 //	    reserve/                          space for the first claims on a full disk
 //	    versions/                         copies of delivered files, as bases for patches; see package versions
-//	    old/                              claims of version 1 that are not yet in queues
+//	    claimed/, old/                    claims of format version 1 that no rule routes; see convert.go
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
 //	    conflicts                         the versions that an inbox has not stored; see conflicts.go
 //	    in-network                        a flag file; belongs to package node

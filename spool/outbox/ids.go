@@ -21,13 +21,21 @@ import (
 // claim in microseconds, doubled. Ids therefore increase within a run, are ordered by time across
 // runs, and give the age of a file. The lowest bit is fixedBit and does not affect the order.
 //
-// Version 1 counted seqs from 1. Current seqs start at firstSeq even if the clock shows 1970, so
+// Format version 1 counted seqs from 1. Current seqs start at firstSeq even if the clock shows 1970, so
 // the two kinds can be distinguished.
 const firstSeq = spool.FirstTimedSeq
 
 // fixedBit is set in the seq of a file that no other collector may take over, as in a cluster of
 // mode all.
 const fixedBit = 1
+
+// withFixedBit sets fixedBit, unless the id is of format version 1. All bits of such an id count.
+func withFixedBit(id spool.ID) spool.ID {
+	if id.Seq >= firstSeq {
+		id.Seq |= fixedBit
+	}
+	return id
+}
 
 // fileKey identifies a file within an outbox. It is the id without fixedBit.
 type fileKey struct{ epoch, seq uint64 }
@@ -44,12 +52,14 @@ func keyOf(epoch, seq uint64) fileKey {
 type idAllocator struct {
 	spool   spool.SpoolID
 	epoch   uint64
-	earlier []uint64   // epochs of earlier runs, oldest first
-	numbers runNumbers // of this run and the earlier runs
-	opened  time.Time
-	maxAge  time.Duration
-	now     func() time.Time // the wall clock, which may jump
-	relay   disk.Dir         // holds the epochs file
+	earlier []uint64 // epochs of earlier runs, oldest first
+	// closable has the earlier epochs that watermarks may cover.
+	closable []uint64
+	numbers  runNumbers // of this run and the earlier runs
+	opened   time.Time
+	maxAge   time.Duration
+	now      func() time.Time // the wall clock, which may jump
+	relay    disk.Dir         // holds the epochs file
 
 	epochMu       sync.Mutex
 	epochRecorded bool // guarded by epochMu: the epoch has been recorded
@@ -75,8 +85,14 @@ func (s *idAllocator) init(id spool.SpoolID, relay disk.Dir, maxAge time.Duratio
 	s.last = firstSeq - 2
 	s.pending = map[*allocation]struct{}{}
 	s.earlier, s.numbers, err = readEpochs(relay)
+	s.closable = slices.Clone(s.earlier)
 	s.numbers.add(s.epoch, s.now())
 	return err
+}
+
+// keepOpen exempts an earlier run from the watermarks, because it has a file that is in no queue. Only Open may call it.
+func (s *idAllocator) keepOpen(epoch uint64) {
+	s.closable = slices.DeleteFunc(s.closable, func(other uint64) bool { return other == epoch })
 }
 
 // begin starts an allocation. No watermark passes its ids until end is called.
@@ -189,7 +205,7 @@ func (s *idAllocator) claimedAt(epoch, seq uint64) time.Time {
 func (q *Queue) Watermarks(earlier bool) (watermarks []spool.Watermark, closed bool) {
 	settled := q.o.ids.watermark() // read before the queue, so that later files have higher ids
 	earlierSeq, currentSeq := q.lowestSeqs()
-	if earlier && !q.o.adopter.remaining.Load() {
+	if earlier {
 		watermarks, closed = q.o.ids.earlierWatermarks(earlierSeq)
 	}
 	if currentSeq > 0 {
@@ -211,8 +227,8 @@ func (s *idAllocator) earlierWatermarks(oldest uint64) (watermarks []spool.Water
 	if oldest > 0 {
 		last = oldest - 1
 	}
-	watermarks = make([]spool.Watermark, 0, len(s.earlier)+1)
-	for _, epoch := range s.earlier {
+	watermarks = make([]spool.Watermark, 0, len(s.closable)+1)
+	for _, epoch := range s.closable {
 		watermarks = append(watermarks, spool.Watermark{Epoch: epoch, Seq: last})
 	}
 	return watermarks, oldest == 0

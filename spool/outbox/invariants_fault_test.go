@@ -19,7 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
 const queueA, queueB = "c@a", "c@b"
@@ -312,7 +311,7 @@ func TestMoveSyncsTargetFirst(t *testing.T) {
 	_, err = b.DeadLetter(t.Context(), items, make([]Reason, 1))
 	m.must(err)
 	wantSyncs("set aside", "dead/c@b", "queues/c@b")
-	_, err = m.o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }, nil)
+	_, err = m.o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true })
 	m.must(err)
 	wantSyncs("retry", "queues/c@b", "dead/c@b")
 	m.close()
@@ -388,43 +387,4 @@ func TestOpenSyncsChangesOfKilledProcess(t *testing.T) {
 		}
 		m.close()
 	})
-}
-
-// A claim of version 1 keeps its id, so a scan cannot recognize it as pending by its seq. Its queue links
-// must not be removed as stale while they have no body yet.
-func TestQueueLinksOfUnfinishedV1ClaimAreNotStale(t *testing.T) {
-	m := newSimulation(t, 0)
-	m.must(m.open())
-	m.write("new", "one")
-	m.pickAll(toBoth)
-	m.close()
-	claimed := filepath.Join(m.dir, relayName, version1.ClaimedName)
-	m.must(os.Remove(claimed))
-	m.must(os.Mkdir(claimed, 0o750))
-	m.must(os.WriteFile(filepath.Join(claimed, spool.ID{Epoch: 1, Seq: 7}.FileName("old")), nil, 0o640))
-	m.must(m.open())
-	m.disk.FailWhen(func(op disktest.Op) error {
-		if op.Kind == "dirsync" && filepath.Base(op.Dir) == queueB {
-			return syscall.EIO
-		}
-		return nil
-	})
-	if _, err := m.o.Adopt(t.Context(), false, toBoth); err == nil {
-		t.Fatal("adopted without a sync")
-	}
-	for _, queue := range []string{queueA, queueB} {
-		_, names := m.take(queue, 10)
-		m.wantNames("before the claim is durable", names, "new")
-	}
-	m.disk.FailWhen(nil)
-	for more := true; more; {
-		var err error
-		more, err = m.o.Adopt(t.Context(), false, toBoth)
-		m.must(err)
-	}
-	for _, queue := range []string{queueA, queueB} {
-		_, names := m.take(queue, 10)
-		m.wantNames("after the claim is durable", names, "old")
-	}
-	m.close()
 }

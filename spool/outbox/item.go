@@ -32,8 +32,7 @@ type Item struct {
 	AgedFrom time.Time
 	// Urgent reports that the file has high priority; see [Outbox.SetUrgent].
 	Urgent bool
-	// Fixed reports that no other collector may take over the file. Version 1 did not store this
-	// flag; see FromVersion1.
+	// Fixed reports that no other collector may take over the file. See also StoresFixed.
 	Fixed bool
 	// FromEarlierRun reports that an earlier run claimed the file and may have sent it.
 	FromEarlierRun bool
@@ -75,9 +74,9 @@ func (it Item) entry() queueEntry {
 	return queueEntry{fileKey: it.key(), name: it.fileName(), shared: it.Shared(), urgent: it.Urgent, item: &it, note: it.Note}
 }
 
-// FromVersion1 reports whether version 1 claimed the file. If so, Fixed is unknown, and the caller must set
-// it from its knowledge of the collector.
-func (it Item) FromVersion1() bool { return it.ID.Seq < firstSeq }
+// StoresFixed reports whether the file's id has room for Fixed. An id of format version 1 has none, so the caller must set
+// the field from the mode of the cluster.
+func (it Item) StoresFixed() bool { return it.ID.Seq >= firstSeq }
 
 // Shared reports whether other queues have or had the same file.
 func (it Item) Shared() bool { return it.body != "" }

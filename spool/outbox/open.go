@@ -15,7 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
-// The names in an outbox's .relay; see also package version1.
+// The names in an outbox's .relay.
 const (
 	relayName   = ".relay"
 	queuesName  = "queues"
@@ -72,7 +72,7 @@ func (o *Outbox) open(ctx context.Context) error {
 	o.origins.init(o.dirs.relay, &o.ids, o.log)
 	o.createParts()
 	err = runSteps(ctx,
-		func() error { return o.adopter.load(o.dirs.dead, o.queues.newQueue, o.log) },
+		func() error { return o.convert(ctx) },
 		func() error { return o.queues.load(&o.foreign) }, // the queues are durable from here on
 		o.claims.restoreCopies,
 		o.loadRetainedBounds,
@@ -147,10 +147,9 @@ func (o *Outbox) createParts() {
 			finder:  o.finder,
 			log:     o.log,
 			shared:  o.dirs.shared.Dir,
-			queues:  o.claimedQueues,
+			queues:  o.queues.all,
 		},
 	}
-	o.adopter = &adopter{relay: relay, claims: o.claims, waiting: map[intake.Reason]intake.Count{}}
 	o.dead = &DeadLetters{
 		calls:   &o.calls,
 		spoolID: o.id,
@@ -158,7 +157,7 @@ func (o *Outbox) createParts() {
 		dir:     o.dirs.dead,
 		dirs:    deadDirs,
 		queues:  o.queues,
-		claims:  o.claims,
+		ids:     ids,
 		counts:  map[string]int{},
 	}
 	o.mover = &mover{

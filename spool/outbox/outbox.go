@@ -41,6 +41,8 @@ type Outbox struct {
 	syncAll  fileSystemSync
 	urgent   atomic.Pointer[func(name string) bool] // nil if no name is urgent
 
+	unconverted unconverted
+
 	versions  *versions.Cache
 	queues    *queueSet
 	bodies    *bodyStore
@@ -53,7 +55,6 @@ type Outbox struct {
 	resent    *resentRecords
 	writers   *writers
 	claims    *claimer
-	adopter   *adopter
 	dead      *DeadLetters
 	mover     *mover
 	remover   *remover
@@ -197,7 +198,7 @@ func (o *Outbox) release() error {
 	}
 	if o.queues != nil {
 		o.origins.save(o.queues)
-		for _, q := range append(o.claimedQueues(), o.dead.dirs.all()...) {
+		for _, q := range append(o.queues.all(), o.dead.dirs.all()...) {
 			errs = append(errs, q.close())
 		}
 	}
@@ -206,10 +207,6 @@ func (o *Outbox) release() error {
 	}
 	return errors.Join(append(errs, o.dirs.close())...)
 }
-
-// claimedQueues returns the queues and the directories of version 1. The caller must hold claims.mu or
-// be the only user of the outbox.
-func (o *Outbox) claimedQueues() []*Queue { return append(o.queues.all(), o.adopter.queues...) }
 
 // dirs holds the open directories of an outbox; see the package comment.
 type dirs struct {

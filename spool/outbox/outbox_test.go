@@ -22,7 +22,7 @@ func TestFileIsClaimedReadAndFinished(t *testing.T) {
 	d.write("a.json", "hello")
 	o := d.mustOpen()
 	it := mustPick(t, o, 1)[0]
-	if it.Name != "a.json" || it.Size != 5 || it.ID.Spool != o.SpoolID() || it.FromEarlierRun || it.FromVersion1() || it.Shared() {
+	if it.Name != "a.json" || it.Size != 5 || it.ID.Spool != o.SpoolID() || it.FromEarlierRun || !it.StoresFixed() || it.Shared() {
 		t.Errorf("item %+v", it)
 	}
 	want(t, "outbox", d.names(), []string(nil))
@@ -281,7 +281,6 @@ func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 	for name, call := range map[string]func() error{
 		"Pick":       func() error { _, err := o.Pick(ctx, 1, admitAll); return err },
 		"Queue":      func() error { _, err := o.Queue("c@z"); return err },
-		"Adopt":      func() error { _, err := o.Adopt(ctx, true, nil); return err },
 		"Reroute":    func() error { _, _, err := o.Reroute(ctx, q, items, nil); return err },
 		"Take":       func() error { _, err := q.Dequeue(ctx, 1); return err },
 		"Open":       func() error { _, err := q.Open(it); return err },
@@ -290,7 +289,7 @@ func TestCloseStopsGoroutinesAndRejectsCalls(t *testing.T) {
 		"Drop":       func() error { _, err := q.Drop(ctx, items); return err },
 		"SetAside":   func() error { _, err := q.DeadLetter(ctx, items, []Reason{{}}); return err },
 		"EachDead":   func() error { return o.DeadLetters().Each(ctx, AllDead, func(Dead) error { return nil }) },
-		"Retry":      func() error { _, err := o.DeadLetters().Retry(ctx, AllDead, all, nil); return err },
+		"Retry":      func() error { _, err := o.DeadLetters().Retry(ctx, AllDead, all); return err },
 		"RemoveDead": func() error { _, err := o.DeadLetters().Remove(ctx, AllDead, all); return err },
 	} {
 		if err := call(); !errors.Is(err, spool.ErrClosed) {

@@ -63,16 +63,6 @@ func (o *Outbox) ContinueScan() (upToDate bool) {
 	return o.finder.IsUpToDate()
 }
 
-// Adopt puts claims of version 1 into queues. Files for which admit returns no recipient wait until
-// a call with restart set. Adopt processes at most one batch and reports whether more work is ready.
-func (o *Outbox) Adopt(ctx context.Context, restart bool, admit func(intake.File) intake.File) (more bool, err error) {
-	if err := o.calls.enter(); err != nil {
-		return false, err
-	}
-	defer o.calls.leave()
-	return o.adopter.adoptNext(ctx, restart, admit)
-}
-
 // Reroute routes items of q that the caller owns as if they were new files. It returns the number
 // of rerouted files and the items that the caller still owns. Those include items without a
 // recipient, and shared items, because the rules do not show which collectors lack them. A file whose

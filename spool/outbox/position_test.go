@@ -41,7 +41,7 @@ func TestPositionSurvivesNewIDsAndARestart(t *testing.T) {
 		"retry": func(t *testing.T, o *Outbox, it Item) {
 			_, err := it.queue.DeadLetter(t.Context(), []Item{it}, make([]Reason, 1))
 			want(t, "dead letter", err, nil)
-			_, err = o.dead.Retry(t.Context(), AllDead, func(Dead) bool { return true }, admitAll)
+			_, err = o.dead.Retry(t.Context(), AllDead, func(Dead) bool { return true })
 			want(t, "retry", err, nil)
 		},
 	} {

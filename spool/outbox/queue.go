@@ -64,7 +64,6 @@ type queueKind uint8
 const (
 	deliveryQueue queueKind = iota
 	deadLetters             // never sent
-	v1Claims                // claims of version 1 that wait for Adopt
 )
 
 // queueEntry is an in-memory queue entry without an owner.

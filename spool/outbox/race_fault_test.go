@@ -12,13 +12,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// All queues are emptied while files are claimed, claims of version 1 are put into the same
-// queues, and some files are moved. Each file must be delivered once.
+// All queues are emptied while files are claimed and some files are moved. Each file must be delivered once.
 func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 	for seed := range 2 {
 		m := newSimulation(t, seed)
 		m.ready = intake.Rename
-		m.writeV1Outbox()
 		for i := range 300 {
 			m.write(fmt.Sprintf("n%03d", i), "all")
 		}
@@ -73,17 +71,10 @@ func TestQueuesAreEmptiedWhileFilesAreClaimed(t *testing.T) {
 				}
 			})
 		}
-		const copies = 3 * 304 // the new files and the four unbound claims of version 1, in three queues
+		const copies = 3 * 300 // in three queues
 		toAll := func() []intake.Recipient { return m.recipients([]string{"all"}, "") }
 		for deadline := time.Now().Add(time.Minute); ; {
-			_, err := m.o.Adopt(t.Context(), false, func(c intake.File) intake.File {
-				if len(c.Only) > 0 {
-					return intake.File{Reason: intake.Unrouted("not now")}
-				}
-				return intake.File{To: toAll()}
-			})
-			m.must(err)
-			_, err = m.o.Pick(t.Context(), 20, func(intake.File) intake.File { return intake.File{To: toAll()} })
+			_, err := m.o.Pick(t.Context(), 20, func(intake.File) intake.File { return intake.File{To: toAll()} })
 			m.must(err)
 			mu.Lock()
 			n := len(got)

@@ -81,7 +81,7 @@ func wantAllDelivered(t *testing.T, d outboxDir) {
 				deliveries++
 			}
 		}
-		_, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, nil)
+		_, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead)
 		want(t, "retry", err, nil)
 	}
 	want(t, "deliveries", deliveries, 6)

@@ -99,7 +99,7 @@ func (q *Queue) collect(r *loadScan, es []disk.Entry) {
 		if w, name, ok := parseNamedEntry(e); ok {
 			w.urgent = q.isUrgent(name)
 			r.found = append(r.found, w)
-		} else if q.kind != v1Claims || !e.Type.IsDir() { // version 1 had directories beside its files
+		} else {
 			q.o.foreign.record(q.dir.Path(), e.Name)
 		}
 	}
@@ -219,22 +219,6 @@ func lowerSeq(a, b uint64) uint64 {
 		return max(a, b)
 	}
 	return min(a, b)
-}
-
-// reset clears the queue's in-memory state, so that Dequeue returns every file again.
-func (q *Queue) reset() {
-	q.scanMu.Lock()
-	defer q.scanMu.Unlock()
-	if q.scan != nil {
-		q.abandonScan()
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.loaded = nil
-	q.urgent = 0
-	q.dequeued = map[fileKey]bool{}
-	q.onDisk = diskBacklog{}
-	q.scanned = false
 }
 
 // Priority is not stored. It follows from a file's name whenever the file is claimed, retried or

@@ -77,7 +77,7 @@ func TestRetriedDeadLetterIsUrgentAgain(t *testing.T) {
 	q := mustQueue(t, o, testQueue)
 	_, err := q.DeadLetter(t.Context(), mustTake(t, o), []Reason{{Code: "test"}})
 	want(t, "error", err, nil)
-	_, err = o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }, admitAll)
+	_, err = o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true })
 	want(t, "error", err, nil)
 	want(t, "urgent", q.HasUrgent(), true)
 }

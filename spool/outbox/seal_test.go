@@ -115,7 +115,7 @@ func TestDigestFollowsItsFile(t *testing.T) {
 			}
 			sealAt(t, o, time.Minute)
 			want(t, "cleanup", newSealer(o).removeOrphans(t.Context()), nil)
-			if _, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead, nil); err != nil {
+			if _, err := o.DeadLetters().Retry(t.Context(), AllDead, anyDead); err != nil {
 				t.Fatal(err)
 			}
 			items = mustTake(t, o)

@@ -49,7 +49,12 @@ func isBody(name string) bool {
 
 // copyInto copies a body into a queue. The copy is complete and durable before it gets its name.
 func (s *bodyStore) copyInto(q *Queue, body, name string) error {
-	src, err := s.dir.Open(body)
+	return s.copyFrom(s.dir.Dir, body, body, q.dir.Dir, name)
+}
+
+// copyFrom is copyInto for a body that is still an entry of another directory.
+func (s *bodyStore) copyFrom(from disk.Dir, entry, body string, to disk.Dir, name string) error {
+	src, err := from.Open(entry)
 	if err != nil {
 		return err
 	}
@@ -61,7 +66,7 @@ func (s *bodyStore) copyInto(q *Queue, body, name string) error {
 	if err := copyFile(src, s.dir, part); err != nil {
 		return errors.Join(err, disk.RemoveIfExists(s.dir, part))
 	}
-	return s.dir.Rename(part, q.dir.Dir, name)
+	return s.dir.Rename(part, to, name)
 }
 
 // bodyPrefix is the part of a queue link's target that precedes the name of the body.
@@ -119,32 +124,6 @@ func checkLinkedTwice(d disk.Dir, name string) error {
 	}
 	if st.Links != 2 {
 		return fmt.Errorf("%w: link counts are not reported", errNoQueueLinks)
-	}
-	return nil
-}
-
-// removeV1QueueLinks removes the queue links of an earlier attempt to claim a file of version 1, which keeps its
-// id. They would distort the link count, and the table may have named other collectors then.
-func (cl *claimer) removeV1QueueLinks(c *claimBatch, f *claim) error {
-	if f.id.Seq >= firstSeq {
-		return nil
-	}
-	for _, q := range cl.queues.all() {
-		name := f.id.FileName(f.Name)
-		st, err := q.dir.Stat(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if st.Mode&fs.ModeSymlink == 0 {
-			continue
-		}
-		if err := q.dir.Remove(name); err != nil {
-			return err
-		}
-		c.addQueue(q)
 	}
 	return nil
 }

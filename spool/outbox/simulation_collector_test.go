@@ -119,7 +119,7 @@ func (m *simulation) leftovers() []string {
 	err := filepath.WalkDir(m.dir, func(path string, de fs.DirEntry, err error) error {
 		name, _ := filepath.Rel(m.dir, path)
 		switch name {
-		case ".relay/lock", ".relay/spool-id", ".relay/epochs", ".relay/claimed":
+		case ".relay/lock", ".relay/spool-id", ".relay/epochs":
 			return nil
 		case ".relay/" + linksName:
 			return fs.SkipDir

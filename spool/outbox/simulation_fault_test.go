@@ -183,13 +183,22 @@ func TestFilesWrittenDuringClaimArriveOnceAfterAnyDiskFault(t *testing.T) {
 	})
 }
 
-func TestV1ClaimsArriveOnceAfterAnyDiskFault(t *testing.T) {
-	for seed := range 2 {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			forEachFault(t, sample{5, 41}, func(t *testing.T) *simulation {
+func TestOldFilesArriveOnceAfterAnyDiskFault(t *testing.T) {
+	for seed, name := range []string{"as 0.2.0 left it", "half adopted", "without symbolic links"} {
+		t.Run(name, func(t *testing.T) {
+			forEachFault(t, sample{7, 61}, func(t *testing.T) *simulation {
 				m := newSimulation(t, seed)
 				m.writeV1Outbox()
 				m.write("new", "all")
+				switch seed {
+				case 1:
+					m.halfAdopt()
+				case 2:
+					m.openDir = func(path string) (disk.Dir, error) {
+						d, err := m.disk.Open(path)
+						return noSymlinkDir{d}, err
+					}
+				}
 				return m
 			})
 		})

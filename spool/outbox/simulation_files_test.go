@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -38,6 +40,8 @@ func (m *simulation) writeBusyFiles() {
 	m.writeDuringClaim = map[string]bool{"f00": true, "f01": true}
 }
 
+const v1Epoch = 0x0123456789abcdef
+
 // writeV1Outbox creates the state that a killed process of version 1 leaves: claims, some of them
 // bound to a collector, dead letters, and an interrupted retry.
 func (m *simulation) writeV1Outbox() {
@@ -46,7 +50,7 @@ func (m *simulation) writeV1Outbox() {
 	for _, dir := range []string{"claimed/@a1", "claimed/@o1", "claimed/@k1", "dead"} {
 		m.must(os.MkdirAll(filepath.Join(relay, dir), 0o750))
 	}
-	const epoch = 0x0123456789abcdef
+	const epoch = v1Epoch
 	sp := spool.NewSpoolID()
 	m.must(os.WriteFile(filepath.Join(relay, spoolIDName), []byte(sp.String()+"\n"), 0o640))
 	m.must(os.WriteFile(filepath.Join(relay, epochsName), formatEpochs([]uint64{epoch}), 0o640))
@@ -92,6 +96,34 @@ func (m *simulation) writeV1Outbox() {
 			})
 		}
 	}
+}
+
+// halfAdopt turns the result of writeV1Outbox into the state that a killed release from 0.3.0 to 0.12.0 leaves.
+func (m *simulation) halfAdopt() {
+	m.t.Helper()
+	at := func(elem ...string) string { return filepath.Join(append([]string{m.dir, relayName}, elem...)...) }
+	m.must(os.Rename(at(claimedName), at(oldName)))
+	m.must(os.WriteFile(at(claimedName), []byte("The undelivered files of this outbox are in queues/"), 0o640))
+	for _, dir := range []string{sharedName, "queues/all@a1", "queues/all@a2", "queues/all@a3", "queues/key@k1", "queues/key@k2"} {
+		m.must(os.MkdirAll(at(dir), 0o750))
+	}
+	c1, c2, c4 := spool.ID{Epoch: v1Epoch, Seq: 1}, spool.ID{Epoch: v1Epoch, Seq: 2}, spool.ID{Epoch: v1Epoch, Seq: 4}
+	link := func(id spool.ID, name, first string, others ...string) {
+		m.must(os.Symlink(bodyPrefix+bodyName(id), at(queuesName, first, id.FileName(name))))
+		for _, queue := range others {
+			m.must(linkSymlink(at(queuesName, first), at(queuesName, queue), id.FileName(name)))
+		}
+	}
+	link(c1, "c1", "all@a1", "all@a2", "all@a3") // adopted
+	m.must(os.Rename(at(oldName, c1.FileName("c1")), at(sharedName, bodyName(c1))))
+	m.must(os.Rename(at(oldName, c4.FileName("c4")), at(queuesName, "key@k1", c4.FileName("c4"))))
+	link(c2, "c2", "all@a1", "key@k1", "key@k2") // interrupted, and the table has changed since
+	m.writeJSON(at(sharedName, planName(c2)), copyPlan{Format: 1, ID: c2.String(), Name: "c2", To: routeTo("key@k1", "key@k2").To})
+}
+
+// linkSymlink gives a symbolic link the same name in a second directory. On some systems, os.Link follows the link.
+func linkSymlink(from, to, name string) error {
+	return unix.Linkat(unix.AT_FDCWD, filepath.Join(from, name), unix.AT_FDCWD, filepath.Join(to, name), 0)
 }
 
 func (m *simulation) writeJSON(path string, v any) {

@@ -92,7 +92,10 @@ func (m *simulation) must(err error) {
 }
 
 func (m *simulation) config() Config {
-	return Config{Dir: m.dir, Config: intake.Config{Ready: m.ready, Settle: time.Millisecond}, Archive: m.archive, OpenDir: m.openDir, Limits: m.limits}
+	return Config{
+		Dir: m.dir, Config: intake.Config{Ready: m.ready, Settle: time.Millisecond}, Archive: m.archive,
+		OpenDir: m.openDir, Limits: m.limits, RouteOld: m.routeOld,
+	}
 }
 
 func (m *simulation) open() error {
@@ -118,18 +121,22 @@ func (m *simulation) hash(parts ...any) int {
 
 // admit returns the recipients of a file.
 func (m *simulation) admit(c intake.File) intake.File {
-	to := m.recipients(m.files[c.Name], c.Name)
-	if len(c.Only) > 0 {
-		to = nil
+	return intake.File{To: m.recipients(m.files[c.Name], c.Name), Reason: intake.Unrouted("no recipient")}
+}
+
+// routeOld is admit for the files of format version 1.
+func (m *simulation) routeOld(f OldFile) (to []intake.Recipient, _ intake.Reason) {
+	if len(f.Collectors) == 0 {
+		to = m.recipients(m.files[f.Name], f.Name)
 	}
-	for _, id := range c.Only {
+	for _, id := range f.Collectors {
 		for cluster, ids := range clusterMembers {
 			if slices.Contains(ids, id) {
 				to = append(to, intake.Recipient{Queue: QueueName(cluster, id), Fixed: cluster == "all"})
 			}
 		}
 	}
-	return intake.File{To: to, Reason: intake.Unrouted("no recipient")}
+	return to, intake.Unrouted("no recipient")
 }
 
 func (m *simulation) recipients(clusters []string, name string) []intake.Recipient {
@@ -164,7 +171,11 @@ func (m *simulation) run() error {
 			break
 		}
 		if err == nil && !busy && m.isEmpty() {
-			n, err := m.o.DeadLetters().Retry(context.Background(), AllDead, func(Dead) bool { return true }, m.admit)
+			n, err := m.o.DeadLetters().Retry(context.Background(), AllDead, func(Dead) bool { return true })
+			if n == 0 && err == nil && len(m.o.unconverted.files) > 0 { // the disk was full
+				m.close()
+				return m.run()
+			}
 			if n == 0 && err == nil {
 				return nil
 			}
@@ -189,10 +200,8 @@ func (m *simulation) isEmpty() bool {
 	}
 	des, err := os.ReadDir(m.dir)
 	m.must(err)
-	return !m.v1Remaining() && !slices.ContainsFunc(des, func(de fs.DirEntry) bool { return de.Name()[0] != '.' })
+	return !slices.ContainsFunc(des, func(de fs.DirEntry) bool { return de.Name()[0] != '.' })
 }
-
-func (m *simulation) v1Remaining() bool { return m.o.adopter.remaining.Load() }
 
 // writeOnClaim lets a producer write to a file at the moment when it is claimed.
 func (m *simulation) writeOnClaim(op disktest.Op) {
@@ -242,9 +251,7 @@ func (m *simulation) isIdle(what string, wake <-chan struct{}) bool {
 }
 
 func (m *simulation) pick() (busy bool, err error) {
-	old, err := m.o.Adopt(context.Background(), false, m.admit)
-	more, pickErr := m.o.Pick(context.Background(), 7, m.admit)
-	return old || more, errors.Join(err, pickErr)
+	return m.o.Pick(context.Background(), 7, m.admit)
 }
 
 // failOver moves files from a queue to other collectors of its cluster.
@@ -313,7 +320,7 @@ func (m *simulation) serve(q *Queue) (bool, error) {
 			err = errors.Join(err, dropErr)
 			continue
 		}
-		if it.FromVersion1() {
+		if !it.StoresFixed() {
 			it.Fixed = strings.HasPrefix(q.name, "all@")
 		}
 		switch what, sendErr := m.send(q, p, it); what {

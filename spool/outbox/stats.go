@@ -43,7 +43,7 @@ func (o *Outbox) Stats() Stats {
 	}
 	s.Dead = o.dead.total()
 	s.Versions = o.versions.Usage()
-	for reason, c := range o.adopter.waitingClaims() {
+	for reason, c := range o.unconverted.waiting {
 		s.Waiting[reason] = c
 		s.Claimed += c.N
 	}

@@ -85,7 +85,7 @@ func TestSubdirectoryFileIsDeadLetteredAndRetried(t *testing.T) {
 	}); err != nil || len(dead) != 1 || dead[0].Name != "sub/a.json" || dead[0].Reason.Code != "test" {
 		t.Fatalf("dead letters %+v, %v", dead, err)
 	}
-	if n, err := o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }, admitAll); n != 1 || err != nil {
+	if n, err := o.DeadLetters().Retry(t.Context(), AllDead, func(Dead) bool { return true }); n != 1 || err != nil {
 		t.Fatal(n, err)
 	}
 	if items := mustPick(t, o, 1); items[0].Name != "sub/a.json" {

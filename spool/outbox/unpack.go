@@ -3,7 +3,6 @@ package outbox
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/version1"
 )
 
 // Unpacked is the result of Unpack.
@@ -24,10 +22,10 @@ type Unpacked struct {
 	// Again counts the files that some collectors may already have. They will be sent to all
 	// recipients again.
 	Again int `json:"again,omitempty"`
-	Dead  int `json:"dead,omitempty"` // dead letters, which version 1 finds in dead/
+	Dead  int `json:"dead,omitempty"` // dead letters, which stay in dead/
 }
 
-// Unpack returns every queued file to the outbox under its name, for use with version 1 or other
+// Unpack returns every queued file to the outbox under its name, for use with other
 // tools. The outbox must not be open. Calling Unpack again completes an interrupted call.
 func Unpack(ctx context.Context, cfg Config) (Unpacked, error) {
 	cfg.Watch = false
@@ -56,18 +54,45 @@ func (u *unpacker) run() error {
 	if err := u.o.claims.flush(); err != nil {
 		return err
 	}
+	if err := u.returnUnconverted(); err != nil {
+		return err
+	}
 	if err := u.returnFiles(); err != nil {
 		return err
 	}
-	if err := u.convertDeadLetters(); err != nil {
+	if err := u.countDead(); err != nil {
 		return err
 	}
-	return u.removeLockout()
+	return u.finish()
+}
+
+// returnUnconverted returns the claims of format version 1, which stay outside the queues without a table.
+func (u *unpacker) returnUnconverted() error {
+	old := conversion{relay: u.o.dirs.relay, opened: map[string]disk.Dir{}}
+	defer old.close()
+	for _, e := range u.o.unconverted.files {
+		if e.reason != nil {
+			u.result.Dead++
+			continue
+		}
+		d, err := old.open(e.dir...)
+		if err != nil {
+			return err
+		}
+		st, err := d.Stat(e.entry)
+		if err != nil {
+			return err
+		}
+		if err := u.putBack(newQueue(u.o, "", d, deliveryQueue), Item{ID: e.ID, Name: e.Name}.withStat(st)); err != nil {
+			return fmt.Errorf("%s: %w", e.Name, err)
+		}
+	}
+	return nil
 }
 
 // returnFiles returns the queued files to the outbox, oldest first.
 func (u *unpacker) returnFiles() error {
-	for _, q := range u.o.claimedQueues() {
+	for _, q := range u.o.Queues() {
 		for {
 			items, err := q.Dequeue(u.ctx, deadBatch)
 			if err != nil {
@@ -187,83 +212,24 @@ func numbered(name string, n int) string {
 	return spool.SuffixedName(name, strconv.Itoa(n))
 }
 
-// convertDeadLetters converts dead letters to the format of version 1: one per file, with a reason that lists the
-// collectors that still lack the file.
-func (u *unpacker) convertDeadLetters() error {
-	var all []Dead
-	pending := map[string][]string{} // by body name
-	err := u.o.dead.Each(u.ctx, AllDead, func(d Dead) error {
-		if d.Queue == "" {
-			return nil // already in the format of version 1
-		}
-		all = append(all, d)
-		if _, collector, _ := CutQueueName(d.Queue); d.item.Shared() && collector != "" {
-			pending[d.item.body] = append(pending[d.item.body], collector)
-		}
+// countDead counts the dead letters that stay. A shared file that has returned to the outbox is no dead letter any more.
+func (u *unpacker) countDead() error {
+	return u.o.dead.Each(u.ctx, AllDead, func(Dead) error {
+		u.result.Dead++
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	for _, d := range all {
-		if err := u.convertDeadLetter(d, pending[d.item.body]); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
-func (u *unpacker) convertDeadLetter(d Dead, pending []string) error {
-	dq, err := u.o.dead.dirs.open(d.Queue, false)
-	if err != nil {
-		return err
-	}
-	reason := struct {
-		version1.Header
-		Reason
-	}{version1.Header{Format: 1, ID: d.ID.String(), Name: d.Name}, d.Reason}
-	if _, collector, _ := CutQueueName(d.Queue); len(pending) > 0 {
-		reason.Pending = pending
-	} else if len(reason.Pending) == 0 && collector != "" {
-		reason.Pending = []string{collector}
-	}
-	if d.item.Shared() && len(reason.Delivered) == 0 {
-		reason.Delivered = []string{"the others"} // limits a retry to the pending collectors
-	}
-	name := d.item.fileName()
-	from, at := dq.locate(d.item)
-	if _, err := from.Stat(at); err == nil { // otherwise it was already moved for another queue
-		text, err := json.MarshalIndent(reason, "", "  ")
-		if err != nil {
-			return err
-		}
-		if err := disk.ReplaceFile(u.o.dirs.dead, version1.ReasonName(name), append(text, '\n'), 0o640); err != nil {
-			return err
-		}
-		if err := from.Rename(at, u.o.dirs.dead, name); err != nil {
-			return err
-		}
-		u.result.Dead++
-	}
-	return errors.Join(u.o.dirs.dead.Sync(), disk.RemoveIfExists(dq.dir, name), disk.RemoveIfExists(dq.dir, reasonName(d.ID, d.Name)))
-}
-
-// removeLockout removes the file that locks out version 1, provided that the queues are empty. It must
-// be the last step.
-func (u *unpacker) removeLockout() error {
-	for _, q := range u.o.Queues() {
-		if err := q.dir.Sync(); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(u.o.dirs.root.Sync(), u.o.dirs.shared.Sync(), u.o.dirs.queues.Sync()); err != nil {
+// finish makes the result durable, and checks that the queues are empty.
+func (u *unpacker) finish() error {
+	if err := errors.Join(syncQueues(u.o.Queues()), u.o.dirs.shared.Sync()); err != nil {
 		return err
 	}
 	if some, err := hasClaimedFiles(u.o.dirs.queues, 1); some || err != nil {
 		return errors.Join(errLeftInQueues, err)
 	}
-	return errors.Join(disk.RemoveIfExists(u.o.dirs.relay, version1.ClaimedName), u.o.dirs.relay.Sync())
+	return nil
 }
 
 // errLeftInQueues is returned by Unpack when some file could not be put back.
-var errLeftInQueues = errors.New("some files remain in .relay/queues, where older versions do not find them")
+var errLeftInQueues = errors.New("some files remain in .relay/queues")

@@ -65,8 +65,6 @@ func (u *unsealedFiles) track(f unsealedFile) {
 
 func (u *unsealedFiles) trackLocked(f unsealedFile) {
 	switch {
-	case u.kind == v1Claims:
-		return
 	case len(u.files) < u.queues.limitPerQueue(u.limits.Names):
 		if u.files == nil {
 			u.files = map[fileKey]unsealedFile{}

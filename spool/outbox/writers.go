@@ -78,9 +78,6 @@ func (w *writers) releaseDone() {
 			continue
 		}
 		h.queue.Return(h.Item)
-		if h.queue.kind == v1Claims {
-			w.finder.Signal() // Adopt takes it
-		}
 	}
 }
 

@@ -314,11 +314,11 @@ func checkReleasedDead(t *testing.T, rel release, up *node) {
 		cluster, _, _ := strings.Cut(d.Name, "-")
 		var delivered []string
 		owed := []string{"n1"}
-		switch {
-		case cluster == "half" && rel == firstRelease:
-			delivered, owed = []string{"h1"}, []string{"h2", "h3"}
-		case cluster == "half": // one dead letter per collector
+		if cluster == "half" { // one dead letter per collector
 			owed = []string{d.Collector}
+		}
+		if cluster == "half" && rel == firstRelease {
+			delivered = []string{"h1"}
 		}
 		for _, id := range d.Owed {
 			listed = append(listed, d.Name+" for "+id)

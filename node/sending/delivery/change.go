@@ -269,7 +269,7 @@ func countReleased(items []outbox.Item) (n int) {
 // collector whose queue it came from. Retry does not read the dead letters that are not selected.
 func (u *Uploader) Retry(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
 	defer u.endClaim()
-	return u.outbox.DeadLetters().Retry(ctx, selects, match, u.admit)
+	return u.outbox.DeadLetters().Retry(ctx, selects, match)
 }
 
 // reroute is a move without a destination. A file that only this queue has is routed like a new file. A
@@ -414,7 +414,7 @@ func (r *reroute) route(it outbox.Item, shared bool) (to []intake.Recipient) {
 	r.uploader.withRouter(r.from.Name(), func(rt *router) {
 		cl, ok := rt.clusterForShared(r.from.Name())
 		if clusters, _ := rt.Rules.Clusters(it.Name, it.Size); ok && slices.Contains(clusters, cl.Name) {
-			to, _ = rt.recipientsIn(cl, it.Name, false)
+			to, _ = rt.recipientsIn(cl, it.Name)
 		}
 	})
 	return to

@@ -13,8 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// claimLoop claims ready files into their recipients' queues, starting with the claims of spool
-// format version 1. It sleeps while there is nothing to do.
+// claimLoop claims ready files into their recipients' queues. It sleeps while there is nothing to do.
 func (u *Uploader) claimLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -42,12 +41,8 @@ func (u *Uploader) claimLoop() {
 // claimBatch claims one batch and reports whether there may be more. After an error, more is false.
 func (u *Uploader) claimBatch() (more bool, err error) {
 	defer u.endClaim()
-	moreOld, err := u.outbox.Adopt(u.ctx, u.routesChanged.Swap(false), u.admit)
-	if err != nil {
-		return false, err
-	}
 	more, err = u.outbox.Pick(u.ctx, schedule.MaxBatchFiles, u.admit)
-	return (moreOld || more) && err == nil, err
+	return more && err == nil, err
 }
 
 // admit chooses the queues for a file. The outbox calls it while it holds its own locks.
@@ -118,7 +113,7 @@ func (u *Uploader) resolveUnassigned(f outbox.Staged) (resolved []intake.Recipie
 	for _, to := range f.To {
 		var chosen []intake.Recipient
 		if cluster, collector, _ := outbox.CutQueueName(to.Queue); collector == "" {
-			chosen, _ = u.router.recipientsIn(u.router.Table.Clusters[fsm.ClusterName(cluster)], f.Name, false)
+			chosen, _ = u.router.recipientsIn(u.router.Table.Clusters[fsm.ClusterName(cluster)], f.Name)
 		}
 		if len(chosen) == 0 {
 			resolved = append(resolved, to)

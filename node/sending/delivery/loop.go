@@ -193,7 +193,7 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 	q.loaded += len(items)
 	var mayHaveMoved []*file
 	for i, it := range items {
-		if it.FromVersion1() {
+		if !it.StoresFixed() {
 			it.Fixed = fixed
 		}
 		it.Fixed = it.Fixed || q.env.outbox.Ordered()

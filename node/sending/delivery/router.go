@@ -30,21 +30,10 @@ type router struct {
 
 // admit returns a file's recipients, or the reason why it stays in the outbox.
 func (r *router) admit(f intake.File) intake.File {
-	if len(f.Only) == 0 {
-		return r.Selection.Route(f, func(f intake.File) (routed intake.File) {
-			routed.To, routed.Reason = r.recipients(f)
-			return routed
-		})
-	}
-	var routed intake.File
-	for _, id := range f.Only {
-		to, reason := r.boundRecipients(f, fsm.CollectorID(id))
-		if len(to) == 0 {
-			return intake.File{Reason: reason}
-		}
-		routed.To = append(routed.To, to...)
-	}
-	return routed
+	return r.Selection.Route(f, func(f intake.File) (routed intake.File) {
+		routed.To, routed.Reason = r.recipients(f)
+		return routed
+	})
 }
 
 // recipients applies the rules and the modes of the clusters.
@@ -62,7 +51,7 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 		if !ok {
 			return nil, reasonUnknownCluster(c)
 		}
-		in, reason := r.recipientsIn(cl, f.Name, f.FromVersion1)
+		in, reason := r.recipientsIn(cl, f.Name)
 		if len(in) == 0 {
 			return nil, reason
 		}
@@ -71,11 +60,9 @@ func (r *router) recipients(f intake.File) ([]intake.Recipient, intake.Reason) {
 	return to, intake.Reason{}
 }
 
-// recipientsIn returns a file's recipients in one cluster. old says that the file was claimed in
-// format version 1. Such a file may also go to draining collectors. It is never unassigned, because it keeps
-// its id only while it stays in one queue.
-func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.Recipient, intake.Reason) {
-	mayWaitUnassigned := !old && !r.ordered && !r.hasMaxAge
+// recipientsIn returns a file's recipients in one cluster.
+func (r *router) recipientsIn(cl fsm.Cluster, name string) ([]intake.Recipient, intake.Reason) {
+	mayWaitUnassigned := !r.ordered && !r.hasMaxAge
 	if mayWaitUnassigned && r.AwaitsWorker(cl.Name) {
 		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), "")}}, intake.Reason{}
 	}
@@ -84,7 +71,7 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 	}
 	var queues []*queue
 	for i, q := range r.listed[cl.Name] {
-		if cl.Collectors[i].State != fsm.StateDraining || old {
+		if cl.Collectors[i].State != fsm.StateDraining {
 			queues = append(queues, q)
 		}
 	}
@@ -98,7 +85,7 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 		}
 		return to, intake.Reason{}
 	}
-	if q := r.choose(cl, queues, name, old); q != nil {
+	if q := r.choose(cl, queues, name); q != nil {
 		q.addPendingClaim()
 		return []intake.Recipient{{Queue: q.name}}, intake.Reason{}
 	}
@@ -107,11 +94,11 @@ func (r *router) recipientsIn(cl fsm.Cluster, name string, old bool) ([]intake.R
 
 // choose returns the collector for a file in mode one or key, or nil if the file should wait
 // in the unassigned queue.
-func (r *router) choose(cl fsm.Cluster, queues []*queue, name string, old bool) *queue {
+func (r *router) choose(cl fsm.Cluster, queues []*queue, name string) *queue {
 	if r.ordered {
 		return r.chooseInOrder(cl, queues, name)
 	}
-	if cl.Mode == fsm.ModeKey || old {
+	if cl.Mode == fsm.ModeKey {
 		return preferred(queues, routing.KeyOf(cl, name), time.Now())
 	}
 	if !r.pauseOf(cl.Name, "").OK() {
@@ -172,31 +159,6 @@ func leastFull(queues []*queue, bulk bool) (best *queue, capacity int) {
 		}
 	}
 	return best, capacity
-}
-
-// boundRecipients returns the queue for a file that is bound to one collector: format version 1 assigned
-// it to that collector or already delivered it to the others. The binding holds while the rules lead
-// to that collector. In mode all, the others have the file. In other modes, the collector may
-// already have it.
-func (r *router) boundRecipients(f intake.File, id fsm.CollectorID) ([]intake.Recipient, intake.Reason) {
-	clusters, reason := r.Rules.Clusters(f.Name, f.Stat.Size)
-	if len(clusters) == 0 {
-		return nil, reason
-	}
-	for _, c := range clusters {
-		cl := r.Table.Clusters[c]
-		if slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return c.ID == id }) {
-			return []intake.Recipient{{Queue: outbox.QueueName(string(c), string(id)), Fixed: routing.IsAll(cl.Mode)}}, intake.Reason{}
-		}
-	}
-	cl, ok := r.Table.Clusters[clusters[0]]
-	if !ok {
-		return nil, reasonUnknownCluster(clusters[0])
-	}
-	if routing.IsAll(cl.Mode) { // only that collector may take it, unless an operator moves it
-		return []intake.Recipient{{Queue: outbox.QueueName(string(cl.Name), string(id)), Fixed: true}}, intake.Reason{}
-	}
-	return r.recipientsIn(cl, f.Name, true)
 }
 
 // others returns the cluster of q and its other available collectors.

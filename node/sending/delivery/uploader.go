@@ -32,8 +32,7 @@ type Uploader struct {
 	openLink link.Opener
 	cancel   context.CancelFunc // ends ctx
 
-	routesChanged atomic.Bool           // claims in format version 1 must be routed again
-	claimErr      atomic.Pointer[error] // why the last claim failed; nil if it succeeded
+	claimErr atomic.Pointer[error] // why the last claim failed; nil if it succeeded
 
 	mu         sync.Mutex // guards the fields below
 	router     router
@@ -148,7 +147,6 @@ func (u *Uploader) SetRoutes(r Routes) {
 		await.Signal(uq.wake)
 	}
 	u.mu.Unlock()
-	u.routesChanged.Store(true)
 	u.outbox.Rescan() // unclaimed files may be waiting for a cluster
 }
 

@@ -22,11 +22,6 @@ import (
 type File struct {
 	Name string
 	Stat disk.Stat // as of the last check that found a change
-	// FromVersion1 reports that version 1 claimed the file. The file keeps its id, so its recipients must be
-	// final. Only lists the collectors that still lack the file, if others have it or it was bound
-	// to one collector.
-	FromVersion1 bool
-	Only         []string
 
 	// To lists the file's queues, without duplicates. The file is taken as soon as it is ready. If
 	// To is empty, the file stays, and Reason explains why.

@@ -143,11 +143,12 @@ func queueTargets(ctx context.Context, c *httpapi.Client) ([]string, error) {
 func newQueueUnpack() *cobra.Command {
 	return cli.LocalCommand(&cobra.Command{
 		Use:   "unpack DIRECTORY",
-		Short: "Move queued files back into an outbox before a downgrade",
+		Short: "Move queued files back into the outbox directory",
 		Long: `Move all queued files of an outbox back into the outbox directory, under their
-own names. Do this before an older version of bucket-relay or another tool takes
-over the outbox, because those programs cannot read the queues. It is not needed
-for a restart.
+own names. Do this before bucket-relay for Node.js or another tool takes over the
+outbox, because those programs cannot read the queues. It also lets you rename
+queued files, or send them through another network. It is not needed for a
+restart or an upgrade.
 
 Stop the node first. The command works directly on the directory, and fails if a
 node has the outbox open. If the command is interrupted, run it again.
@@ -157,7 +158,7 @@ has a file receives it twice. The command reports how many files this affects.
 The files of an ordered outbox lose their order.
 
 If a newer file has the same name, the older file is renamed: a.json becomes
-a~2.json. Dead letters remain dead letters, in the format of the older version.
+a~2.json. Dead letters stay in .relay/dead.
 In an outbox with 'ready: done-file', each file needs a new .done file.`,
 		Example:           `  sudo bucket-relay queue unpack /srv/A`,
 		Args:              cobra.ExactArgs(1),
