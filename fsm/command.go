@@ -130,7 +130,7 @@ type CollectorState struct {
 // removed collector. It returns ErrNotFound if the collector does not exist.
 //
 // If IfSilentSinceMS (Unix milliseconds) is set, the collector is removed only if it is external
-// and has sent no heartbeat after that time. Only a leader that runs 0.2.0 sets this field. Later
+// and has sent no heartbeat after that time. Only log entries that 0.2.0 has stored have this field. Later
 // releases keep a silent collector until an operator removes it.
 type CollectorDelete struct {
 	Cluster         ClusterName `json:"cluster,omitempty"` // empty matches any cluster

@@ -8,8 +8,7 @@
 //
 // The table also has a [Grant] with the rights of each site. Besides the table, the state has the
 // catalogue, which is the list of the network's nodes (see [Node]), and a record of each [Token]. A
-// level is a number for the set of commands that a release understands: 0.2.0 supports level 1, and
-// 0.3.0 supports level 3. See [Command.Level].
+// level is a number for the set of commands that a release understands. See [Command.Level].
 //
 // The package uses no clock, randomness, files or goroutines, and its output never depends on map
 // order. On every replica, the same commands produce the same state, and the same state encodes to

@@ -287,8 +287,7 @@ func (d Decisions) check(token string) error {
 	return nil
 }
 
-// ScopeWork marks a token that any number of short-lived workers share. It permits nothing by itself. Members issue
-// such a token only at [LevelWork], because an older member would report the workers as copies of one site.
+// ScopeWork marks a token that any number of short-lived workers share. It permits nothing by itself.
 const ScopeWork = "work"
 
 // workerSuffixBytes is how much of its node id a worker has in its name.

@@ -200,9 +200,7 @@ func normalizeHost(host string) string {
 // FailoverNever is the value of [Cluster.FailoverAfter] that turns off fail-over of files in doubt,
 // which are files that were sent but got no response.
 //
-// The value is one millisecond less than seven days, the largest failover_after that any release
-// accepts. Every release can therefore store and replicate it. Releases up to 0.3.0 treat it as an
-// ordinary duration, and fail over after seven days.
+// The value is one millisecond less than seven days, the largest failover_after that Apply accepts.
 const FailoverNever = maxFailover - time.Millisecond
 
 // NeverText is how configuration files, commands and the API spell [FailoverNever].

@@ -34,8 +34,6 @@ func (TokenPut) kind() Kind    { return KindTokenPut }
 func (TokenRevoke) kind() Kind { return KindTokenRevoke }
 
 // Feature levels. A level stands for the commands and snapshot records that a release understands.
-// Release 0.3.0 supports the levels up to LevelCollectorTokens, and 0.2.0 supports none of these
-// levels.
 //
 // Each node gossips the highest level that it supports. A node stops if it receives a command or
 // snapshot of a higher level, so neither may be sent until all raft servers support that level.
@@ -49,9 +47,15 @@ const (
 	LevelDecisions       = 8  // supports Grant.Decisions
 	LevelSendOptions     = 9  // supports Grant.SendOptions
 	LevelWork            = 10 // supports ScopeWork; no command or snapshot needs it
+	LevelStated          = 11 // is stated in a site's report too; no command or snapshot needs it
+
+	// LevelOldest is the level of the oldest release that may be in the network.
+	LevelOldest = LevelWork
+	// LevelCurrent is the level of this program.
+	LevelCurrent = LevelStated
 )
 
-// Level returns the feature level required to apply the command. Every release supports level 0.
+// Level returns the feature level required to apply the command.
 func (c Command) Level() int {
 	switch b := c.Body.(type) {
 	case TokenPut, TokenRevoke:
@@ -76,7 +80,7 @@ func (c Command) Level() int {
 	return 0
 }
 
-// Level returns the feature level required to restore the state. Every release supports level 0.
+// Level returns the feature level required to restore the state.
 //
 // The level must never fall, because the log still holds the commands that raised it, and a server
 // that joins later replays them. It is nevertheless safe to derive LevelTokens from Tokens: old

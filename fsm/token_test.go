@@ -44,8 +44,7 @@ func TestRevokedTokenIsInEveryTable(t *testing.T) {
 }
 
 // A collector records its token, so that an operator who revokes the token can see which collectors
-// it registered. An unknown token is not recorded: that would raise the level of the state, which
-// 0.2.0 could then no longer read.
+// it registered. An unknown token is not recorded.
 func TestCollectorRecordsItsToken(t *testing.T) {
 	r := newReplica(t)
 	put := func(token string, want string, changed bool) {
@@ -117,7 +116,7 @@ func TestNewTokenDropsLongExpiredRecords(t *testing.T) {
 }
 
 // The golden file represents existing snapshots with tokens. snapshot-v1.bin represents those
-// without tokens, which 0.2.0 can read.
+// without tokens, as 0.2.0 has written them.
 func TestSnapshotWithTokensMatchesGoldenFile(t *testing.T) {
 	r := populatedReplica(t)
 	if r.View().Level() != 0 {

@@ -27,7 +27,8 @@
 //
 // # Stability
 //
-// The client keeps working in every later release. It consists of:
+// A program that uses the client keeps working, unless an upgrade step in the changelog says why not. The client
+// consists of:
 //
 //   - [Client] with all its methods, [NewClient], [NewTokenClient], [NewClientWith] and [NewPeerClient]
 //   - the options [WithResponseTime] and [WithResponseTimeout]

@@ -2950,6 +2950,7 @@ components:
       properties:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
+        level: { type: integer, description: 'the highest feature level that the site supports; 0.12.0 omits it' }
         windows: { type: boolean, description: 'the site runs `windows`' }
         host: { type: string, description: 'The host name of a worker of the command work. Other sites and version 0.11.0 omit it.' }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
@@ -3204,6 +3205,7 @@ components:
       properties:
         name: { type: string, description: 'from the configuration; a name in the token takes precedence' }
         version: { type: string }
+        level: { type: integer, description: 'the highest feature level that the site supports; 0.12.0 omits it' }
         windows: { type: boolean, description: 'the site runs `windows`' }
         host: { type: string, description: 'The host name of a worker of the command work. Other sites and version 0.11.0 omit it.' }
         managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }

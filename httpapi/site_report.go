@@ -40,6 +40,7 @@ const MaxUnlistedRevocations = 32
 type SiteReport struct {
 	Name    string `json:"name"` // from the configuration; a name in the token takes precedence
 	Version string `json:"version"`
+	Level   int    `json:"level,omitempty"`   // the highest feature level that the site supports; 0.12.0 omits it
 	Windows bool   `json:"windows,omitempty"` // the site runs Windows
 	// Host is the host name of a worker of the command work. Other sites and version 0.11.0 omit it.
 	Host string `json:"host,omitempty"`
@@ -114,6 +115,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out.OwnOptions = boundedOptions(r.OwnOptions)
 	out.AppliesSendOptions = r.AppliesSendOptions
 	out.StoredKey = boundedText(r.StoredKey, maxSiteName)
+	out.Level = r.Level
 	out.Windows = r.Windows
 	out.FixedOptions = boundedFixedOptions(r.FixedOptions)
 	out.Reach = r.Reach.bounded()

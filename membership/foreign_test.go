@@ -84,10 +84,10 @@ func TestOnlyAnOlderRaftLogKeepsGenerationsApart(t *testing.T) {
 		hasState   bool
 		isAdmitted bool
 	}{
-		"the same generation":            {200, true, true},
-		"an older log":                   {100, true, false},
-		"the log of an earlier release":  {0, true, false},
-		"an older generation and no log": {100, false, true},
+		"the same generation":             {200, true, true},
+		"an older log":                    {100, true, false},
+		"the log of the first generation": {0, true, false},
+		"an older generation and no log":  {100, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

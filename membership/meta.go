@@ -60,16 +60,15 @@ type Meta struct {
 	Intent      Intent
 	Level       int    // highest level of replicated commands it understands, 0 to 65535
 	Keys        string // concatenated public names of its network keys, KeyBytes each; at most MaxKeys
-	// NetworkGeneration is the generation of the network that the node belongs to. It is 0 for the first generation,
-	// and for releases before 0.7.0.
+	// NetworkGeneration is the generation of the network that the node belongs to. It is 0 for the first generation.
 	NetworkGeneration uint64
 	RaftHealth        RaftHealth
 	// FoundingInboxes is the number of inboxes that the node registers in a network that it is forming with other nodes.
-	// It is 0 soon afterwards, and for releases up to 0.9.0.
+	// It is 0 soon afterwards.
 	FoundingInboxes uint8
 }
 
-// RaftHealth is a node's own view of its raft server. It is zero for a healthy node, and for releases up to 0.7.0.
+// RaftHealth is a node's own view of its raft server. It is zero for a healthy node.
 type RaftHealth struct {
 	NoContact  bool   // no leader has reached the node for some seconds
 	NoDisk     bool   // the node has suspended raft because its disk is full, hangs or has failed

@@ -27,7 +27,7 @@
 //
 // # Stability
 //
-// These names keep working in every later release:
+// These names keep working, unless an upgrade step in the changelog says why not:
 //
 //   - [Load] and [Open]
 //   - [Node] with its methods Addr, Close, Failed, Gone, Spools and Status

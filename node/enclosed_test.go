@@ -198,7 +198,7 @@ func TestThreatEnclosedTunnelEndsWithItsCredentials(t *testing.T) {
 		"revocation": func(t *testing.T, c *caller) error { return c.hub.adminClient().RevokeToken(t.Context(), c.token.ID) },
 		"key removal": func(t *testing.T, c *caller) error {
 			written := datadir.WriteSecret(filepath.Join(c.hub.dir, "secret"), keyring.NewKey(time.Now()).Secret())
-			_, err := c.hub.reloadWith(t.Context(), reloadOrder{ReloadRequest: httpapi.ReloadRequest{AllowLockout: true}})
+			_, err := c.hub.reloadWith(t.Context(), httpapi.ReloadRequest{AllowLockout: true})
 			return errors.Join(written, err)
 		},
 		"expiry": func(_ *testing.T, c *caller) error {

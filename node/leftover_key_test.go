@@ -21,7 +21,7 @@ func (r *resident) setKeys(secrets ...string) {
 	r.world.t.Helper()
 	r.world.must(datadir.WriteSecret(filepath.Join(r.dir, "secret"), strings.Join(secrets, "\n")))
 	if r.Node != nil {
-		_, err := r.reloadWith(r.world.t.Context(), reloadOrder{ReloadRequest: httpapi.ReloadRequest{AllowLockout: true}})
+		_, err := r.reloadWith(r.world.t.Context(), httpapi.ReloadRequest{AllowLockout: true})
 		r.world.must(err)
 	}
 }

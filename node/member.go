@@ -8,11 +8,13 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network/fleet"
 	"github.com/bucket-relay/bucket-relay/node/network/generation"
+	"github.com/bucket-relay/bucket-relay/node/network/release"
 	"github.com/bucket-relay/bucket-relay/node/sending/restored"
 	"github.com/bucket-relay/bucket-relay/node/status/backupcheck"
 	"github.com/bucket-relay/bucket-relay/node/status/notify"
@@ -88,13 +90,17 @@ func (n *Node) checkSite(r *http.Request, networkID string, isLongPoll bool) err
 	return nil
 }
 
-// checkFollower rejects a poll while this member's table is outdated. Otherwise it records the index of a site's table.
+// checkFollower rejects a poll while this member's table is outdated, and the poll of a site that is too old for reports.
+// Otherwise it records the index of a site's table.
 func (n *Node) checkFollower(r *http.Request, site, networkID string, index uint64) error {
 	if err := n.network.SiteErr(); err != nil {
 		return err
 	}
+	caller := n.access.Identify(r)
+	if site == "" && caller.Node != "" { // a site that does not state its id sends no report with its version either
+		return release.Error(cmp.Or(caller.Site, "this node"))
+	}
 	if fsm.CheckIdent(site) == nil {
-		caller := n.access.Identify(r)
 		n.network.RecordClaim(networkID, generation.Claim{Site: cmp.Or(caller.Site, httpapi.RemoteIP(r)), Token: caller.Token, Index: index})
 		token, _ := n.access.RecordsFor(r)
 		n.outboxes.Router.Restored.RecordPoll(restored.Poll{Node: site, Index: index, Token: token, Site: caller.Site})
@@ -120,11 +126,12 @@ func (n *Node) restoreLoop() {
 	})
 }
 
-// recordOtherNetwork records that an upload was meant for a collector of another network.
-func (n *Node) recordOtherNetwork(r *http.Request, networkID string) {
-	if m, err := n.network.Member(); err == nil {
-		m.Orphans().RecordOtherNetwork(n.access.Sender(r).Token, networkID)
+// authorizeUpload is access.Control.Authorize for a collector. It also refuses a sender that is too old.
+func (n *Node) authorizeUpload(r *http.Request, right httpapi.Right, cluster string) error {
+	if err := n.access.Authorize(r, right, cluster); err != nil {
+		return err
 	}
+	return n.network.CheckSender(cmp.Or(n.access.Sender(r).Node, transfer.SenderOf(r.Header)))
 }
 
 // recordTransfers passes the deliveries from and to other nodes to the list of sites.

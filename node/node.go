@@ -93,7 +93,6 @@ type Node struct {
 	reloading longlock.Mutex // held during Open and while a configuration is applied; acquired before the parts' locks
 	inForce   config.Config  // the configuration in effect; guarded by reloading
 
-	cancelledOn string // the connection of the last reload if that was cancelled, or ""; guarded by reading
 }
 
 // Open starts a node. It returns when crash recovery is complete and every listener is open.
@@ -113,6 +112,8 @@ type Environment struct {
 	Poller  intake.Poller // decides when the outboxes read their file system events
 	// SyncDelay, if not nil, returns how much longer each sync of raft's store takes. It must be safe for concurrent use.
 	SyncDelay func() time.Duration
+	// Level, if not 0, is the feature level that the node states, as if it ran another release.
+	Level int
 }
 
 // Open is like the function [Open], for a node in this environment.
@@ -140,6 +141,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 		return nil, err
 	}
 	n.network.DelaySyncs(env.SyncDelay)
+	n.network.StateLevel(env.Level)
 	n.connectReporting()
 	n.decideWait()
 	// The admin API starts first, so that it can report the status during a slow start.

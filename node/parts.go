@@ -166,11 +166,10 @@ func (n *Node) newInboxes() (err error) {
 		NetworkID:      n.network.ID,
 		Network:        n.network.Collectors,
 		Guard:          n.access.Guard(),
-		Authorize:      n.access.Authorize,
+		Authorize:      n.authorizeUpload,
 		Identify:       n.access.Sender,
 		MayCollect:     n.access.MayCollect,
 		Tunnels:        listen,
-		NodeNames:      n.network.Names().PresentNodes,
 		Mounts:         n.mounts,
 		History:        n.history,
 		Arrived:        n.activity.CountArrival,
@@ -178,7 +177,6 @@ func (n *Node) newInboxes() (err error) {
 		Logger:         n.log,
 		IsMember:       n.cfg.Kind() == config.KindMember,
 		OnMemberName:   n.network.Names().RecordSender,
-		OnOtherNetwork: n.recordOtherNetwork,
 		Own:            n.own,
 		CheckDirectory: n.checkDirectory,
 		AdminAddr:      n.Addr,
@@ -272,7 +270,7 @@ func (n *Node) connectReporting() {
 	})
 	n.network.CompleteHealthWith(n.reporter.CompleteHealth)
 	n.network.Departure.CheckWith(n.inboxes.LeftBehind)
-	n.network.ReportWith(siteSource{samples: n.reporter.Sampler(), config: n.config, access: n.access, network: n.network})
+	n.network.ReportWith(siteSource{samples: n.reporter.Sampler(), config: n.config, access: n.access, network: n.network, level: n.env.Level})
 	tracer := trace.New(trace.Config{
 		Name:          name,
 		NodeID:        nodeID,
@@ -368,12 +366,14 @@ type siteSource struct {
 	config  func() config.Config
 	access  *access.Control
 	network *network.Network
+	level   int // see Environment.Level
 }
 
 // Sampled implements site.Source.
 func (s siteSource) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	latest := s.samples.Latest()
 	report := reportManaged(site.ReportOf(latest.Status, latest.Spools), s.config())
+	report.Level = cmp.Or(s.level, fsm.LevelCurrent)
 	report.FallbackExpires = s.access.FallbackExpiry()
 	report.StoredKey = s.access.StoredKey()
 	report.UnlistedRevocations = s.access.UnlistedRevocations()

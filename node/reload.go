@@ -31,10 +31,10 @@ const reloadTimeout = 20 * time.Second
 // even if the caller stops waiting. A member keeps a removed network key that is still in use, and its
 // status reports that.
 func (n *Node) ReloadFile(ctx context.Context) (httpapi.Reloaded, error) {
-	return n.reloadWith(ctx, reloadOrder{})
+	return n.reloadWith(ctx, httpapi.ReloadRequest{})
 }
 
-func (n *Node) reloadWith(ctx context.Context, order reloadOrder) (httpapi.Reloaded, error) {
+func (n *Node) reloadWith(ctx context.Context, order httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 	type outcome struct {
 		done httpapi.Reloaded
 		err  error
@@ -56,8 +56,8 @@ func (n *Node) reloadWith(ctx context.Context, order reloadOrder) (httpapi.Reloa
 
 // serveReload reloads the configuration and responds with the result.
 func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
-	order := reloadOrder{connection: r.RemoteAddr, hasBody: r.ContentLength != 0}
-	_, _ = r.DecodeLenient(&order.ReloadRequest) // released versions accept any body
+	var order httpapi.ReloadRequest
+	_, _ = r.DecodeLenient(&order) // a request without a valid body is a plain reload
 	done, err := n.reloadWith(r.Context(), order)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (n *Node) serveReload(w http.ResponseWriter, r *admin.Request) error {
 	return admin.WriteJSON(w, done)
 }
 
-func (n *Node) reloadFile(order reloadOrder) (httpapi.Reloaded, error) {
+func (n *Node) reloadFile(order httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 	n.reading.Lock() // concurrent reloads apply in the order in which they read
 	defer n.reading.Unlock()
 	next, err := n.loadAgain()
@@ -94,7 +94,7 @@ func (n *Node) reloadFile(order reloadOrder) (httpapi.Reloaded, error) {
 func (n *Node) Reload(next config.Config) (restart []string) {
 	n.reading.Lock()
 	defer n.reading.Unlock()
-	done, _ := n.applyGuarded(next, reloadOrder{}) // fails only if the node is stopping
+	done, _ := n.applyGuarded(next, httpapi.ReloadRequest{}) // fails only if the node is stopping
 	return done.Restart
 }
 
@@ -208,29 +208,18 @@ func describeMove(m network.Move, collectors []config.Collector) message.Text {
 	return text
 }
 
-// reloadOrder is a request to reload, with its origin.
-type reloadOrder struct {
-	httpapi.ReloadRequest
-	connection string // the remote address of an HTTP request, or ""
-	hasBody    bool
-}
-
 // applyGuarded applies a configuration. Every reload passes through it. If the configuration lacks a network key that
 // is in use, the order decides: the node removes the network key, keeps it and applies the rest, or changes nothing.
 // The caller holds n.reading.
-func (n *Node) applyGuarded(next config.Config, order reloadOrder) (httpapi.Reloaded, error) {
-	// The command `reload` of version 0.6.0 consents by repeating a cancelled request on its connection, without a body.
-	repeatsCancelled := order.connection != "" && order.connection == n.cancelledOn && !order.hasBody
-	n.cancelledOn = ""
+func (n *Node) applyGuarded(next config.Config, order httpapi.ReloadRequest) (httpapi.Reloaded, error) {
 	lockout := n.lockedOutBy(next.Security.Keys)
 	var kept spool.Condition
 	switch {
 	case lockout == nil:
 	case order.AvoidLockout:
-		n.cancelledOn = order.connection
 		n.state.SetKeptKeys(n.describeKept(next.Security, *lockout))
 		return httpapi.Reloaded{Lockout: lockout, Cancelled: true}, nil
-	case order.AllowLockout || repeatsCancelled:
+	case order.AllowLockout:
 		n.log.Warn("the reload removes a network key that is in use", "by", listDependents(*lockout),
 			"remedy", n.cfg.Place().Text(message.Format("to admit them again, put the network key back with %s", addKeyCommand())))
 	default:

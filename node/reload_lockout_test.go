@@ -70,15 +70,13 @@ func TestEveryReloadKeepsTheNetworkKeyOfAnOfflineSite(t *testing.T) {
 
 func TestOnlyConsentRemovesANetworkKeyInUse(t *testing.T) {
 	t.Parallel()
-	avoid := reloadOrder{httpapi.ReloadRequest{AvoidLockout: true}, "first", true}
+	avoid := httpapi.ReloadRequest{AvoidLockout: true}
 	for name, c := range map[string]struct {
-		after reloadOrder
+		after httpapi.ReloadRequest
 		keys  int
 	}{
-		"allowed":                     {reloadOrder{httpapi.ReloadRequest{AllowLockout: true}, "second", true}, 1},
-		"repeated as by 0.6.0":        {reloadOrder{connection: "first"}, 1},
-		"on another connection":       {reloadOrder{connection: "second"}, 2},
-		"with a body without consent": {reloadOrder{connection: "first", hasBody: true}, 2},
+		"allowed":         {httpapi.ReloadRequest{AllowLockout: true}, 1},
+		"without consent": {httpapi.ReloadRequest{}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simnet.Test(t, func(t *testing.T) {

@@ -41,7 +41,7 @@ func TestConcurrentReloadsApplyTheNewestFileLast(t *testing.T) {
 		var both sync.WaitGroup
 		reload := func() {
 			both.Go(func() {
-				if _, err := n.reloadFile(reloadOrder{}); err != nil {
+				if _, err := n.reloadFile(httpapi.ReloadRequest{}); err != nil {
 					t.Error(err)
 				}
 			})

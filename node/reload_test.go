@@ -302,7 +302,7 @@ func TestThreatOldNetworkKeyEarnsNothingOfTheNewOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, avoid := range []bool{true, false} {
-			done, err := h.reloadWith(ctx, reloadOrder{ReloadRequest: httpapi.ReloadRequest{AvoidLockout: avoid, AllowLockout: true}})
+			done, err := h.reloadWith(ctx, httpapi.ReloadRequest{AvoidLockout: avoid, AllowLockout: true})
 			if err != nil || done.Cancelled != avoid || done.Lockout == nil || len(done.Lockout.Tokens) != 2 {
 				t.Fatalf("a reload with AvoidLockout %v: %+v, %v", avoid, done, err)
 			}

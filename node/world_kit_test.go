@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"os"
@@ -37,6 +38,8 @@ type resident struct {
 
 	syncDelay atomic.Int64 // a time.Duration; see Environment.SyncDelay
 	workTries int          // if positive, the first inbox is that of the command work, with this --tries
+	level     int          // see Environment.Level
+	version   string
 }
 
 // Each node has an inbox for the cluster with its name. Its outbox sends the file NAME.* to the cluster NAME.
@@ -163,7 +166,7 @@ func (w *world) awaitOK(nodes ...*resident) {
 func (r *resident) start() {
 	t := r.world.t
 	t.Helper()
-	env := Environment{Machine: r.world.Host(r.name).Machine(), Poller: simnet.Poll}
+	env := Environment{Machine: r.world.Host(r.name).Machine(), Poller: simnet.Poll, Level: r.level}
 	env.SyncDelay = func() time.Duration { return time.Duration(r.syncDelay.Load()) }
 	log := slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", r.name)
 	cfg := mustLoadFile(t, filepath.Join(r.dir, "relay.yaml"))
@@ -171,7 +174,7 @@ func (r *resident) start() {
 		cfg.Collectors[0].IsOfWork = true
 		cfg.Collectors[0].Tries = r.workTries
 	}
-	n, err := env.Open(t.Context(), cfg, "test", log)
+	n, err := env.Open(t.Context(), cfg, cmp.Or(r.version, "test"), log)
 	r.world.must(err)
 	r.Node = n
 }

@@ -239,7 +239,7 @@ type Sender struct {
 const (
 	// TokenSenderPrefix precedes the id of a token that was issued without a name.
 	TokenSenderPrefix = "_token-"
-	// NodeSenderPrefix precedes the id of a node whose name the collector does not know.
+	// NodeSenderPrefix precedes the id of a node that has not stated its name.
 	NodeSenderPrefix = "_node-"
 	// UnknownSender is the name of any other sender.
 	UnknownSender = "_unknown"

@@ -44,6 +44,7 @@ const (
 	CodeConfiguration Code = "configuration" // the node does not run as configured, or members differ
 	CodeNetwork       Code = "network"       // the node cannot take part in its network
 	CodeSuperseded    Code = "superseded"    // the member has met a newer generation of its network, and must rejoin
+	CodeTooOld        Code = "too-old"       // a member, site or worker runs a version before the previous release
 	CodeToken         Code = "token"         // a token is missing, rejected, shared, or lacks a scope
 	CodeAbsent        Code = "absent"        // a member is down, unreachable or replaced
 	CodeRedundancy    Code = "redundancy"    // absent members have left the network without a spare voter

@@ -87,6 +87,7 @@ var allowedImports = map[string][]string{
 	"node/network/consensus/store":  {},
 	"node/network/consensus":        {"fsm", "node/network/consensus/wire", "node/network/consensus/voters", "node/network/consensus/store"},
 	"node/internal/apierror":        {"node/network/consensus", "=httpapi", "fsm"},
+	"node/network/release":          {"=httpapi", "=spool", "fsm"},
 	"node/network/naming":           {"node/config", "node/machine/datadir", "=httpapi", "fsm"},
 	"node/access": { // only a test imports spool/disk
 		"node/internal/apierror", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool",
@@ -95,6 +96,7 @@ var allowedImports = map[string][]string{
 	"node/network/fleet": {
 		"node/internal/apierror", "node/internal/display", "node/network/naming", "node/access", "node/config",
 		"node/network/consensus", "node/machine/datadir", "node/keyring", "httpapi", "membership", "=spool", "fsm",
+		"node/network/release",
 	},
 	"node/network/site": { // only a test imports datadir
 		"node/access", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool", "fsm",
@@ -103,6 +105,7 @@ var allowedImports = map[string][]string{
 	"node/network": {
 		"node/internal/apierror", "node/internal/display", "node/network/naming", "node/access", "node/config",
 		"node/network/consensus", "node/machine/datadir", "node/network/fleet", "node/network/generation",
+		"node/network/release",
 		"node/keyring", "node/network/site", "httpapi", "membership", "=spool", "fsm", "node/network/consensus/voters",
 	},
 	"node/network/offline": {

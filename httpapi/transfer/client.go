@@ -135,10 +135,6 @@ func (c *Client) Measured(to link.Endpoint) dial.Measurement {
 	return c.access.From.Measured(to.Address)
 }
 
-// KeepsOrder reports whether the collector's last response has confirmed that it supports
-// [spool.Arrival.InOrder] in a batch. Only the response to an offer with InOrder confirms that.
-func (c *Client) KeepsOrder(to link.Endpoint) bool { return c.peers.get(to.Address).keepsOrder.Load() }
-
 // Put delivers one file. A nil error means that the collector published the file durably, and that
 // its receipt matches the offer's id, size and digest. If Receipt.Legacy is set, the peer is the
 // Node.js collector, which responds only "success" and gives weaker guarantees.

@@ -42,7 +42,7 @@ func (c *Client) PutBatch(ctx context.Context, to link.Endpoint, offers []link.O
 	if err == nil || link.ErrorOf(err).Code != link.CodeNoBatch || link.ErrorOf(err).Status == http.StatusMethodNotAllowed {
 		return results, err
 	}
-	// Either an older collector has taken over the address, or a proxy rejects the format.
+	// Either other software has taken over the address, or a proxy rejects the format.
 	p.compactRejected.Store(true)
 	if link.ErrorOf(err).Outcome == link.Unknown {
 		return results, err // a failure of a second request would hide the doubt

@@ -71,7 +71,7 @@ func (x *exchange) patchError(err error, offset int64) error {
 		return x.offsetError()
 	case e.Code == link.CodeSource, e.Status == http.StatusMethodNotAllowed, e.Status == http.StatusBadRequest && e.Outcome == link.Permanent,
 		e.Code == httpapi.CodeNoProblem && !mayFollowForwarding(e.Status):
-		// The patch is unreadable, or an older collector or a proxy does not know the request.
+		// The patch is unreadable, or the collector or a proxy does not accept the request.
 		e.Code = link.CodePatchRejected
 		if x.repeated.Load() {
 			e.Outcome = link.Unknown

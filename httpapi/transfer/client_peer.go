@@ -36,11 +36,11 @@ type peers struct {
 
 // peer is the state of one address. It affects only how requests are encoded.
 type peer struct {
-	compression      *compress.Peer
-	wireBytes        atomic.Uint64 // sent and received; see Client.WireBytes
-	compact          atomic.Bool   // the last response announced compact batches
-	compactRejected  atomic.Bool   // a compact batch was rejected despite that; final
-	keepsOrder       atomic.Bool   // the last response repeated headerInOrder
+	compression     *compress.Peer
+	wireBytes       atomic.Uint64 // sent and received; see Client.WireBytes
+	compact         atomic.Bool   // the last response announced compact batches
+	compactRejected atomic.Bool   // a compact batch was rejected despite that; final
+
 	replaces         atomic.Bool   // see Client.HasShownReplace
 	ignoresPositions atomic.Bool   // see ignoresPositions
 	accepts          atomic.Uint32 // see Client.LastAcceptance
@@ -134,7 +134,6 @@ func (p *peer) observe(resp *http.Response) {
 	p.compact.Store(resp.Header.Get(headerAcceptPost) == acceptedBatches)
 	p.ignoresPositions.Store(ignoresPositions(resp))
 	p.replaces.Store(resp.Header.Get(headerPatches) == formatBool(true))
-	p.keepsOrder.Store(resp.Header.Get(headerInOrder) == formatBool(true))
 	if resp.Header.Get(headerSlowLink) == formatBool(true) {
 		p.compression.RecordSlow()
 	}

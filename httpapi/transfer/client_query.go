@@ -26,10 +26,8 @@ const methodWho = "RELAY-WHO"
 
 // Identity is what a collector reveals about itself without receiving a file.
 type Identity struct {
-	Legacy        bool // it is bucket-relay for Node.js
-	Accepts       spool.Acceptance
-	ExtendedNames bool // it accepts names that fail [spool.IsBasicName]
-	DeepPaths     bool // it accepts paths that are deeper than [spool.BasicDepth]
+	Legacy  bool // it is bucket-relay for Node.js
+	Accepts spool.Acceptance
 }
 
 // Identify asks a collector what it is. The request is safe for every kind of collector.
@@ -38,12 +36,7 @@ func (c *Client) Identify(ctx context.Context, to link.Endpoint) (Identity, erro
 	if err != nil {
 		return Identity{}, err
 	}
-	return Identity{
-		Legacy:        isNodeRejection(resp, body),
-		Accepts:       c.recordAcceptance(resp, to),
-		ExtendedNames: resp.Header.Get(headerExtendedNames) == formatBool(true),
-		DeepPaths:     resp.Header.Get(headerDeepPaths) == formatBool(true),
-	}, nil
+	return Identity{Legacy: isNodeRejection(resp, body), Accepts: c.recordAcceptance(resp, to)}, nil
 }
 
 // isNodeRejection reports whether a response is the one that the Node.js runtime gives to an unknown method.
@@ -159,7 +152,7 @@ const (
 type InboxState struct {
 	Accepts  spool.Acceptance
 	Replaces bool
-	ID       string // empty unless Replaces is set, and for version 0.6.0 or earlier
+	ID       string // empty unless Replaces is set
 }
 
 // WithInboxID makes the collector of an inbox that replaces files state its id. ledger returns nil until the inbox is open.

@@ -62,8 +62,6 @@ type CollectorConfig struct {
 	// Network returns the id of the node's network, or "" if the node has none yet or the network
 	// is static. A request that names another network or another collector is rejected.
 	Network func() string
-	// OnOtherNetwork, if not nil, is called for an authorized request that names another network.
-	OnOtherNetwork func(r *http.Request, networkID string)
 	// Inbox returns the current inbox, which may change between calls.
 	Inbox func() Inbox
 	// Pause returns the active pause of the inbox, if it has one. Nil means that the inbox is never paused.
@@ -75,7 +73,7 @@ type CollectorConfig struct {
 	// OpenBase opens the file that an arrival would replace, if its sender may use that file as the base of a
 	// patch. If it is nil, the collector accepts no patches.
 	OpenBase func(spool.Arrival) (spool.Base, error)
-	// TakeOver is inbox.Inbox.TakeOver. If it is nil, the collector rejects such queries as earlier versions do.
+	// TakeOver is inbox.Inbox.TakeOver. If it is nil, the collector rejects such queries.
 	TakeOver func(spool.Takeover) (spool.Matches, error)
 	// Worker is nil unless the inbox has the option `worker`.
 	Worker Worker
@@ -325,9 +323,6 @@ func (c *Collector) checkTo(r *http.Request) error {
 	case own == "":
 		return fmt.Errorf("%w: the node has not joined a network yet", httpapi.ErrUnavailable)
 	case network != own:
-		if c.cfg.OnOtherNetwork != nil {
-			c.cfg.OnOtherNetwork(r, network)
-		}
 		return fmt.Errorf("%w: this collector belongs to another network", httpapi.ErrWrongCollector)
 	case id != c.cfg.ID && (id != c.cfg.Former || id == ""):
 		return fmt.Errorf("%w: this is collector %s", httpapi.ErrWrongCollector, c.cfg.ID)

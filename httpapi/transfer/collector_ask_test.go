@@ -124,7 +124,7 @@ func TestOnlyACollectorCanDeclineAQuery(t *testing.T) {
 			member bool
 			code   string
 		}{
-			"released collector":    {405, nil, string(mustJSON(t, httpapi.ProblemOf(httpapi.ErrMethod))), true, link.CodeNotAcknowledged},
+			"without processed":     {405, nil, string(mustJSON(t, httpapi.ProblemOf(httpapi.ErrMethod))), true, link.CodeNotAcknowledged},
 			"Node.js collector":     {400, nil, "", false, link.CodeNotAcknowledged},
 			"empty 400 of a proxy":  {400, nil, "", true, link.CodeQueryBlocked},
 			"405 of a proxy":        {405, page, "<h1>Not Allowed</h1>", false, link.CodeQueryBlocked},

@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
-// Released senders may send a small file as a chunked body and hold back the terminating chunk until
+// A sender may send a small file as a chunked body and hold back the terminating chunk until
 // their outbox has claimed the file. Collectors must keep accepting such requests.
 
 // startHeldPut sends content without the terminating chunk, directly or through a proxy. It returns

@@ -189,7 +189,7 @@ func appendDelta(b []byte, previous, s string) []byte {
 }
 
 // fitsCompact reports whether every field of the offers is within the limits of the compact format. The format has no
-// flags for Wins, IDSeed and Run, because an older collector would reject the whole batch.
+// flags for Wins, IDSeed and Run, because a collector of 0.12.0 would reject the whole batch.
 func fitsCompact(offers []link.Offer) bool {
 	const markBytes = 35 // the longest text of a watermark, with its separator
 	for _, o := range offers {

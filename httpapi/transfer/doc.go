@@ -31,10 +31,9 @@
 // request to a collector and names the intended network and collector. Relay-Sender is the name that
 // the sender states; see [CollectorConfig.NameSender].
 //
-// "Relay-File-Seed: <seed>" states a file's [spool.IDSeed]. Versions up to 0.9.0 ignore it. A compact
-// batch cannot state it.
+// "Relay-File-Seed: <seed>" states a file's [spool.IDSeed]. A compact batch cannot state it.
 //
-// "Relay-Run: <run>" states the [spool.Run] of a result. Versions up to 0.11.0 ignore it, and so does a collector unless
+// "Relay-Run: <run>" states the [spool.Run] of a result. A collector ignores it unless
 // the sender may collect for the run's pool. A compact batch cannot state it. An inbox with the option `results` responds
 // to the run's last result with 409 "run-incomplete" until it has the others.
 //
@@ -127,8 +126,8 @@
 // # Jobs
 //
 // A collector that acknowledges processed files accepts a query for up to 128 files at /explain, /retry, /discard and
-// /cancel, and first applies that [spool.WorkerAction]. Versions up to 0.10.0 respond 405. So does a collector with a
-// network key if the sender has no credentials, because it cannot separate such senders. The response has the type
+// /cancel, and first applies that [spool.WorkerAction]. A collector with a
+// network key responds 405 if the sender has no credentials, because it cannot separate such senders. The response has the type
 // application/vnd.bucket-relay.jobs, and a [spool.Job] for each file:
 //
 //	jobs    = 1*(state:byte age:uvarint [failure]) checksum:8 bytes
@@ -178,8 +177,7 @@
 // responds with "Relay-Tally: <rollbacks>.<files>". A worker concludes that the path identifies the job's input. Other
 // collectors ignore the header.
 //
-// A takeover or verification with that header adds its identical files to the tally. Versions up to 0.8.0 count only
-// deliveries.
+// A takeover or verification with that header adds its identical files to the tally.
 //
 // # Patches
 //

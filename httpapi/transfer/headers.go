@@ -33,11 +33,11 @@ const (
 	headerSettled           = "Relay-Settled"
 	headerTo                = "Relay-To" // applies to the whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"
-	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: the collector accepts names that are not basic
-	headerDeepPaths         = "Relay-Deep-Paths"     // in the response to methodWho: the collector accepts paths up to spool.MaxDepth
+	headerExtendedNames     = "Relay-Extended-Names" // in the response to methodWho: 0.12.0 sends no long name without it
+	headerDeepPaths         = "Relay-Deep-Paths"     // in the response to methodWho: 0.12.0 sends no deep path without it
 	headerSubdirectories    = "Relay-Subdirectories" // in every response of a collector that accepts names with slashes
 	headerSlowLink          = "Relay-Slow-Link"      // in a response: the request's body arrived slowly, so compression would pay
-	// in a request: the first failure ends the batch; a collector that supports this repeats the header
+	// in a request: the first failure ends the batch; the collector repeats the header, which 0.12.0 needs for batches
 	headerInOrder     = "Relay-In-Order"
 	headerAfter       = "Relay-After"       // applies to the whole request: the idempotency key of a file that the inbox must know
 	headerAcknowledge = "Relay-Acknowledge" // in a response with receipts: acknowledgeProcessed if the sender should retain the files

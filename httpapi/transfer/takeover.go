@@ -28,7 +28,7 @@ const (
 )
 
 // ErrNoTakeover is returned when a collector cannot be asked for its existing files.
-var ErrNoTakeover = errors.New("the collector is of an earlier version, or a proxy rejects the method " + methodAsk)
+var ErrNoTakeover = errors.New("the collector or a proxy rejects the method " + methodAsk)
 
 // takeoverQuery is the body of a request.
 type takeoverQuery struct {
@@ -200,8 +200,7 @@ func decodeTakeover(text []byte) (spool.Takeover, error) {
 	return q, nil
 }
 
-// A verification is a takeover at its own path. Versions up to 0.8.0 reject that path, whereas they would ignore a new
-// field and report every delivered file as missing. It may run every night, so its body is compact:
+// A verification is a takeover at its own path. It may run every night, so its body is compact:
 //
 //	body: id (16 bytes), flags (1 byte), files
 //	file: flags (1 byte), bytes shared with the previous name, length of the rest, size (3 uvarints),
@@ -230,8 +229,7 @@ var refusalTexts = map[spool.Refusal]string{
 func (c *Client) verify(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
 	body, err := c.askForMatches(ctx, to, cluster, q, encodeVerification(q))
 	if errors.Is(err, ErrNoTakeover) {
-		return spool.Matches{}, fmt.Errorf("%w: its node has version 0.8.0 or earlier and needs an upgrade, or a proxy rejects the method %s",
-			spool.ErrUnverifiable, methodAsk)
+		return spool.Matches{}, fmt.Errorf("%w: a proxy rejects the method %s", spool.ErrUnverifiable, methodAsk)
 	}
 	if err != nil {
 		return spool.Matches{}, err

@@ -173,7 +173,7 @@ func comparingCollector(work func()) *Collector {
 	})
 }
 
-// askUntilDecided behaves as a released sender does, and reports whether it gets the inbox's result.
+// askUntilDecided behaves as a sender does, and reports whether it gets the inbox's result.
 func askUntilDecided(ctx context.Context, c *Collector, token string, node, files int) bool {
 	q := spool.Takeover{Files: make([]spool.Candidate, files)}
 	for {

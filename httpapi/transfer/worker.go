@@ -20,11 +20,11 @@ import (
 const (
 	headerWorker = "Relay-Worker"
 	loadFormat   = "unread=%d, running=%d, finished=%d, stopped=%d, state=%s"
-	// slotsFormat follows loadFormat unless both values are zero. Version 0.10.0 ignores it.
+	// slotsFormat follows loadFormat unless both values are zero.
 	slotsFormat = ", slots=%d, retrying=%d"
 	// limitFormat follows if the worker has a limit.
 	limitFormat = ", limit=%d, receiving=%d"
-	// cacheFormat follows if [spool.Load.IsCache]. Version 0.11.0 ignores it.
+	// cacheFormat follows if [spool.Load.IsCache].
 	cacheFormat = ", tries=%d, asking=%d"
 	// maxStated keeps the sums of the counts and seconds that workers state from overflowing.
 	maxStated = 1 << 24

@@ -54,7 +54,7 @@ func (rs Records) CheckCarry(ctx context.Context, ring *keyring.Ring) error {
 		return httpapi.Problemf(httpapi.ErrConflict, "first add the network key %s on %s, with %s", newest, strings.Join(missing, ", "),
 			message.Run("key add", message.Choice("FILE")).Mention())
 	}
-	return rs.member.CheckLevel(fsm.LevelApprovals)
+	return nil
 }
 
 // PutApprovals stores approvals in the replicated state. A long list takes several commands, so some approvals may have

@@ -229,7 +229,7 @@ func (cc *clientCredentials) requestCertificate(ctx context.Context, server *htt
 	var got Certified
 	err := server.Certify(ctx, httpapi.CertificateRequest{Key: cc.key.Public(), NewKey: cc.wantsNewKey}, &got)
 	if _, rejected := errors.AsType[*httpapi.Problem](err); rejected {
-		cc.wantsNewKey = false // an older member rejects the field, and the node still needs its certificate
+		cc.wantsNewKey = false // the node still needs its certificate if it gets no new token
 	}
 	if err != nil || got.Token == "" {
 		return got, err
@@ -367,7 +367,7 @@ func (c *Control) awaitRenewal(ctx context.Context, servers Servers, asked fsm.T
 }
 
 // checkOwnRight rejects a delivery for a cluster that this client node's current token does not
-// include. It covers senders of older versions and connections that are older than the token. Such
+// include. It covers senders that check no certificate, and connections that are older than the token. Such
 // a connection is closed, so that the sender sees the current certificate and reports the cause.
 func (cc *clientCredentials) checkOwnRight(ctx context.Context, cluster string) error {
 	own := cc.current.Load()

@@ -16,7 +16,7 @@ import (
 // withoutWithdrawn returns a token with only the scopes that its grant still allows.
 func withoutWithdrawn(token keyring.Token, table fsm.Table) keyring.Token {
 	grant, _ := table.Grant(token.ID)
-	if len(grant.Withdrawn) == 0 && token.Revision >= grant.Revision { // an adoption by version 0.5.0 recorded no withdrawals
+	if len(grant.Withdrawn) == 0 && token.Revision >= grant.Revision { // a grant that 0.5.0 has stored at an adoption has no withdrawals
 		return token
 	}
 	var scopes []string

@@ -124,11 +124,6 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 	if !token.Renews {
 		out.Expires = token.Expires
 	}
-	if tokenReq.Renew && !token.Renews {
-		renew := message.RunOnMember("sites set", message.Site(req.Name)).With("--renew")
-		out.Warnings = append(out.Warnings, out.Structures.Add(message.Format("a member is too old to renew tokens; after its upgrade, run %s", renew)))
-		out.Structures = out.Structures.Render(r.Renderer(), out.Warnings)
-	}
 	inv := siteInvitation{
 		Name:      req.Name,
 		Servers:   out.Servers,

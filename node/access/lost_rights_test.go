@@ -26,7 +26,7 @@ func TestOnlyUndecidedPartsAreLost(t *testing.T) {
 		want  []string
 	}{
 		"a restored grant":                   {at(1), []string{"send:b", PartSubdirectories}},
-		"a change by an older member":        {at(3), nil},
+		"a change without decisions":         {at(3), nil},
 		"a change by a slow clock":           {decided(3, -time.Hour, "send:b", PartSubdirectories), nil},
 		"a decision after the restore":       {decided(1, time.Minute, "send:b"), []string{PartSubdirectories}},
 		"a decision from before the backup":  {decided(1, -time.Minute, "send:b"), []string{"send:b", PartSubdirectories}},

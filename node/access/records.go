@@ -22,9 +22,6 @@ type Member interface {
 	// Read and Write run at the leader. If that is another member, they use call to forward the request.
 	Read(ctx context.Context, here func(fsm.View), call func(context.Context, *httpapi.Client) error) error
 	Write(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) (fsm.Result, error)
-	// CheckLevel returns ErrOutdated if any member is below a feature level. CheckLeaderLevel checks only the leader.
-	CheckLevel(level int) error
-	CheckLeaderLevel(level int) error
 
 	// Members lists the members with the ids of their network keys.
 	Members() httpapi.Members
@@ -53,9 +50,6 @@ func (rs Records) TokenScopes(id string) []string {
 // Tokens returns the leader's token records, sorted by id. The read is linearizable, so that a revocation misses
 // no token.
 func (rs Records) Tokens(ctx context.Context) (out httpapi.TokenList, err error) {
-	if err := rs.member.CheckLeaderLevel(fsm.LevelTokens); err != nil {
-		return out, err
-	}
 	err = rs.member.Read(ctx,
 		func(v fsm.View) { out = tokensOf(v) },
 		func(ctx context.Context, c *httpapi.Client) (err error) {
@@ -65,7 +59,7 @@ func (rs Records) Tokens(ctx context.Context) (out httpapi.TokenList, err error)
 	return out, err
 }
 
-// PutToken stores the record of a token. It returns ErrOutdated while a member is too old to understand the command.
+// PutToken stores the record of a token.
 func (rs Records) PutToken(ctx context.Context, t httpapi.Token) error {
 	record, err := recordOf(t)
 	if err != nil {
@@ -90,13 +84,6 @@ func (rs Records) RevokeToken(ctx context.Context, id string) error {
 func (rs Records) RevokeListed(ctx context.Context, id string) error {
 	return rs.writeToken(ctx, fsm.TokenRevoke{ID: id}, func(ctx context.Context, c *httpapi.Client) error { return c.RevokeToken(ctx, id) })
 }
-
-// CheckGrantLevel returns ErrOutdated while a member is too old for the rights of sites. That includes members
-// outside raft, because they would accept a withdrawn right.
-func (rs Records) CheckGrantLevel() error { return rs.member.CheckLevel(fsm.LevelGrants) }
-
-// RecordsDecisions reports whether all members understand the decisions in a grant.
-func (rs Records) RecordsDecisions() bool { return rs.member.CheckLevel(fsm.LevelDecisions) == nil }
 
 // maxGrantBytes keeps a list of grants within the limit for the body of a request to the leader.
 const maxGrantBytes = 256 << 10
@@ -129,9 +116,6 @@ func (rs Records) writeGrants(ctx context.Context, grants []fsm.Grant) error {
 }
 
 func (rs Records) writeToken(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) error {
-	if err := rs.member.CheckLeaderLevel(fsm.LevelTokens); err != nil {
-		return err
-	}
 	_, err := rs.member.Write(ctx, body, call)
 	return err
 }

@@ -1,7 +1,6 @@
 package access
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -43,17 +42,6 @@ func checkSendOptions(req httpapi.TokenRequest) error {
 	}
 	if err := config.CheckSendOptions(req.SendOptions, req.Subdirectories); err != nil {
 		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
-	}
-	return nil
-}
-
-// CheckSendOptionLevel returns ErrOutdated if there are settings of outboxes, and a member is too old for them.
-func (rs Records) CheckSendOptionLevel(options fsm.SendOptions) error {
-	if options.Edited(nil) == nil {
-		return nil
-	}
-	if err := rs.member.CheckLevel(fsm.LevelSendOptions); err != nil {
-		return fmt.Errorf("options of a site's outbox: %w", err)
 	}
 	return nil
 }

@@ -101,15 +101,7 @@ func checkCallerKey(ctx context.Context, ring *keyring.Ring) error {
 
 // issue signs a new token, and stores its record and a site's grant.
 func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.Token, req httpapi.TokenRequest) (httpapi.Token, error) {
-	if err := rs.CheckSendOptionLevel(req.SendOptions); err != nil {
-		return httpapi.Token{}, err
-	}
-	if token.IsForWorkers() {
-		if err := rs.member.CheckLevel(fsm.LevelWork); err != nil {
-			return httpapi.Token{}, fmt.Errorf("an invitation for workers: %w", err)
-		}
-	}
-	hasGrant := req.Site != "" && rs.CheckGrantLevel() == nil
+	hasGrant := req.Site != ""
 	if hasGrant {
 		token.Renews = req.Renew
 		token.Options = fsm.InboxOptions{}.Edited(req.Options, nil)

@@ -76,7 +76,7 @@ func tokenID(random []byte, key KeyID) string {
 }
 
 // IssuerOf returns the ID of the network key that signed the first token with the given id. It returns "" if that
-// network key is not in the ring, and for a token of version 0.5.0 or earlier. The result is for display, and proves nothing.
+// network key is not in the ring, and for a token that 0.5.0 or earlier has issued. The result is for display, and proves nothing.
 func (r *Ring) IssuerOf(token string) string {
 	raw, _ := hex.DecodeString(token) // a malformed id matches no network key
 	for _, m := range r.keys {

@@ -118,7 +118,7 @@ const credentialsLifetime = 30 * 24 * time.Hour
 //
 // The certificate lists the node's name and the token's send scopes (see Granted) and its collect scopes (see
 // CheckCollector). The client node presents it to other nodes instead of the token, which they
-// could reuse. A certificate from a member of version 0.4.0 or earlier names no holder.
+// could reuse. A saved certificate that 0.4.0 or earlier has issued names no holder.
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public)
 	if err != nil {
@@ -236,8 +236,7 @@ func (i *Identity) HasCertificate(now time.Time) bool {
 var ErrScope = errors.New("the node's token does not allow collecting for this cluster")
 
 // collectPrefix marks the subject attribute of a client node's certificate that lists its collect
-// scopes. Certificates from older members lack that attribute. It is separate from the send scopes,
-// which older members grant to the holder of the certificate.
+// scopes. It is separate from the send scopes, which other nodes grant to the holder of the certificate.
 const collectPrefix = "scopes:"
 
 // MayCollect reports whether the token allows its holder to receive the files of a cluster.

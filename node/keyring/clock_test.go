@@ -55,10 +55,10 @@ func TestDeviceWithSlowClockExchangesFilesWithOtherClientNodes(t *testing.T) {
 	}
 	connect("before a member has responded")
 
-	// Older members backdate a certificate by only a day.
+	// A saved certificate may be backdated by only a day.
 	other.state.Load().own.Certificate = ring.sign(leaf{names: []string{NameOf(otherKey.ID())}, from: now.Add(-24 * time.Hour), until: now.Add(time.Hour)}, &otherKey.private.PublicKey)
 	device.SetMemberTime(now)
-	connect("with a certificate from an older member")
+	connect("with such a certificate")
 }
 
 func TestThreatSlowClockDoesNotProlongCertificates(t *testing.T) {

@@ -1,6 +1,7 @@
 package keyring
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -309,44 +310,23 @@ func routableName(address string) string {
 	return host
 }
 
-// dialTLS connects to the node with the certificate name name. It sends the host of address as the server name. If
-// that does not lead to a node's certificate, it sends name instead, as members up to version 0.6.0 require. It then
-// starts with name at that address, until a handshake fails. An enclosed tunnel gets no handshake; see adoptOuter.
+// dialTLS connects to the node with the certificate name name. It sends the host of address as the server name, so that
+// a proxy can route by it. An enclosed tunnel gets no handshake; see adoptOuter.
 func (i *Identity) dialTLS(ctx context.Context, address, name string, dial Dialer) (net.Conn, error) {
-	serverNames := []string{name}
+	conn, err := dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if IsEnclosed(conn) {
+		return i.adoptOuter(conn, name)
+	}
 	host := routableName(address)
-	if _, preferred := i.byCertName.Load(address); preferred {
-		serverNames = []string{name, host}
-	} else if host != "" {
-		serverNames = []string{host, name}
-	}
-	var failure error
-	for _, serverName := range serverNames {
-		conn, err := dial(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if IsEnclosed(conn) {
-			return i.adoptOuter(conn, name)
-		}
-		secured := i.client(conn, serverName, name)
-		if err = secured.HandshakeContext(ctx); err == nil {
-			if host != "" && serverName == name {
-				i.byCertName.Store(address, true)
-			}
-			return secured, nil
-		}
+	secured := i.client(conn, cmp.Or(host, name), name)
+	if err := secured.HandshakeContext(ctx); err != nil {
 		_ = conn.Close() // no data was sent on it
-		i.byCertName.Delete(address)
-		detour := explainDetour(err, host, name)
-		if detour == nil {
-			return nil, translateTLSError(err)
-		}
-		if failure == nil || serverName == host { // the operator has configured the route for the host name
-			failure = detour
-		}
+		return nil, cmp.Or(explainDetour(err, host, name), translateTLSError(err))
 	}
-	return nil, failure
+	return secured, nil
 }
 
 // client returns a connection whose handshake sends serverName, and accepts only the network's certificate for name.

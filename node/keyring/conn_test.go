@@ -35,7 +35,7 @@ func TestThreatErrorsOmitTextOfUnverifiedCertificate(t *testing.T) {
 		want error
 	}{
 		"other name":        {func(c *x509.Certificate) { c.DNSNames = []string{untrusted + clientName} }, errOtherNode},
-		"name of a host":    {func(c *x509.Certificate) { c.DNSNames = []string{untrusted + ".example"} }, errOldMember},
+		"name of a host":    {func(c *x509.Certificate) { c.DNSNames = []string{untrusted + ".example"} }, errOtherNode},
 		"foreign authority": {func(c *x509.Certificate) { c.Subject.CommonName = untrusted }, ErrForeignTLS},
 		"unknown authority": {func(*x509.Certificate) {}, ErrOtherKey},
 		"expired":           {func(c *x509.Certificate) { c.NotAfter = validFrom.Add(time.Hour) }, ErrCertificateExpired},
@@ -155,32 +155,6 @@ func TestDialSendsTheHostName(t *testing.T) {
 	}
 }
 
-func TestDialFallsBackToTheCertificateName(t *testing.T) {
-	ring := NewRing(newKey())
-	for name, other := range map[string]*tls.Certificate{
-		"old member": issueFor(ring, hubName),
-		"old member with an operator's certificate": operatorCertificate(),
-		"proxy that routes only one name":           nil,
-	} {
-		site, _ := newClient(t, ring)
-		var sent []string
-		for _, working := range []string{memberName, memberName, hubName, hubName} {
-			peer, err := dialServed(t, site, hubAddress, memberName, presenting(func(serverName string) *tls.Certificate {
-				if sent = append(sent, serverName); serverName == working {
-					return issueFor(ring, memberName)
-				}
-				return other
-			}))
-			if err != nil || !peer.Member {
-				t.Errorf("%s: %+v, %v", name, peer, err)
-			}
-		}
-		if want := []string{hubName, memberName, memberName, memberName, hubName, hubName}; !slices.Equal(sent, want) {
-			t.Errorf("%s: sent %q, want %q", name, sent, want)
-		}
-	}
-}
-
 func TestThreatDialByHostNameRejectsAllButMembers(t *testing.T) {
 	ring := NewRing(newKey())
 	site, _ := newClient(t, ring)
@@ -198,7 +172,7 @@ func TestThreatDialByHostNameRejectsAllButMembers(t *testing.T) {
 	}{
 		"another network":          {always(issueFor(NewRing(newKey()), memberName)), ErrOtherKey},
 		"a site":                   {always(site.state.Load().own), errOtherNode},
-		"certificate for browsers": {always(issueFor(ring, hubName)), errOldMember},
+		"certificate for browsers": {always(issueFor(ring, hubName)), errOtherNode},
 		"proxy that ends TLS":      {always(operatorCertificate()), ErrForeignTLS},
 		"proxy with only TLS 1.2":  {func(conn net.Conn) { _ = tls.Server(conn, &tls.Config{MaxVersion: tls.VersionTLS12}).Handshake() }, ErrForeignTLS},
 		"proxy without a route":    {always(nil), ErrHungUp},

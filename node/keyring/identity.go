@@ -22,7 +22,7 @@ type Identity struct {
 	operatorCert atomic.Pointer[tls.Certificate] // the operator's certificate, or nil
 	memberTime   atomic.Pointer[clockReading]    // nil on a member, and until a member has responded
 	plain        sync.Map                        // address → time of the fallback to plaintext
-	byCertName   sync.Map                        // set of the addresses at which the host name has failed; see dialTLS
+
 }
 
 // state holds everything that is derived from the network keys, so that it can be replaced

@@ -11,11 +11,9 @@ import (
 const (
 	InvitationPrefix  = "bucket-relay-invite-"
 	InvitationVersion = "1"
-	// InvitationVersionStrict has the same fields. It marks an invitation that release 0.4.0 must reject,
-	// because that release would ignore a field that protects files.
+	// InvitationVersionStrict has the same fields. It marks an invitation with a field that protects files.
 	InvitationVersionStrict = "2"
-	// InvitationVersionWork has the same fields. It marks an invitation for workers, which releases up to 0.10.0 must
-	// reject, because they would join with it as a lasting site.
+	// InvitationVersionWork has the same fields. It marks an invitation for workers.
 	InvitationVersionWork = "3"
 )
 

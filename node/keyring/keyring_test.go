@@ -158,7 +158,7 @@ func exchange(t *testing.T, from, to *Identity, name string, members, plain bool
 			if err != nil {
 				return
 			}
-			if to == nil { // an old version without TLS
+			if to == nil { // a node without a network key
 				first := make([]byte, 1)
 				if _, err = io.ReadFull(conn, first); err == nil && first[0] != tlsHandshake {
 					_, accepted = conn.Write(first)
@@ -237,8 +237,8 @@ func TestThreatHandshakeOutcomes(t *testing.T) {
 		"plaintext from an outsider":         {nil, member(a), "", true, false, errAny, ErrPlain, Peer{}},
 		"plain, while it is allowed":         {nil, member(a), "", true, true, nil, nil, Peer{}},
 		"plain, to the API":                  {nil, member(a), "", false, false, nil, nil, Peer{}},
-		"an old version":                     {member(a), nil, memberName, true, false, ErrPlain, nil, Peer{}},
-		"an old version, while allowed":      {member(a), nil, memberName, true, true, nil, nil, Peer{}},
+		"a keyless node":                     {member(a), nil, memberName, true, false, ErrPlain, nil, Peer{}},
+		"a keyless node, while allowed":      {member(a), nil, memberName, true, true, nil, nil, Peer{}},
 		"both with a key, while allowed":     {member(a), member(a), memberName, true, true, nil, nil, Peer{Member: true}},
 		"another key, plain being allowed":   {member(a), member(b), memberName, true, true, ErrOtherKey, errAny, Peer{}},
 	} {

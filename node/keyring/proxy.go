@@ -23,10 +23,6 @@ var (
 	// ErrHungUp is returned when the peer closes the connection during the handshake. The error also matches
 	// ErrPlain, because the raft and gossip ports of a node without a network key do the same.
 	ErrHungUp = errors.New("the connection was closed during the TLS handshake")
-
-	// errOldMember is returned when a member presents its certificate for browsers, and memberName does not lead to it.
-	errOldMember = errors.New("the member runs version 0.6.0 or earlier, which a proxy cannot route to by its host name; " +
-		"upgrade it, or let the proxy also route " + memberName + " to it")
 )
 
 // IsProxyFault reports whether a connection has failed because of a proxy's configuration.
@@ -84,8 +80,8 @@ func skipProxyHeader(in *bufio.Reader) {
 	}
 }
 
-// explainDetour returns the cause of a handshake that has not reached a node's own certificate, so that another server
-// name may succeed. It returns nil for all other failures. host is the result of routableName, and name is the expected
+// explainDetour returns the cause of a handshake that has not reached a node's own certificate.
+// It returns nil for all other failures. host is the result of routableName, and name is the expected
 // certificate name. The unverified certificate only selects the message.
 func explainDetour(err error, host, name string) error {
 	route := "the name " + host
@@ -94,11 +90,8 @@ func explainDetour(err error, host, name string) error {
 	}
 	foreign := fmt.Errorf("%w; a proxy must pass TLS through to the node (TCP mode) for %s", ErrForeignTLS, route)
 	if rejected, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		switch cert := rejected.UnverifiedCertificates[0]; {
-		case !strings.HasPrefix(cert.Issuer.CommonName, caPrefix):
+		if !strings.HasPrefix(rejected.UnverifiedCertificates[0].Issuer.CommonName, caPrefix) {
 			return foreign
-		case name == memberName && peerOf(cert) == Peer{}:
-			return errOldMember
 		}
 		return nil
 	}

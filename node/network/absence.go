@@ -45,7 +45,6 @@ type olderState int
 const (
 	olderUnseen   olderState = iota // it has not responded since the generation began
 	olderWaiting                    // it runs, and waits for its operator
-	olderUnaware                    // it runs a version without generations, and so still serves sites
 	olderReplaced                   // it runs, and so does its successor
 )
 
@@ -208,9 +207,6 @@ func (c census) adviseOlder(a absence) advice {
 	case olderWaiting:
 		adv.stuck = message.Of("it runs, and waits for an operator")
 		adv.remedy = message.Format("run %s on %s", rejoin.Mention(), member)
-	case olderUnaware:
-		adv.stuck = message.Of("its version does not notice that, so it still serves sites with its outdated table")
-		adv.remedy = message.Format("stop %s now; upgrade it, start it, and run %s there", member, rejoin.Mention())
 	case olderReplaced:
 		adv.stuck = message.Of("it runs beside the member that has replaced it")
 		adv.remedy = message.Format("run %s on the former machine of %s, and follow its remedy", message.Run("status").Mention(), member)

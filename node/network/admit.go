@@ -3,7 +3,6 @@ package network
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,17 +44,14 @@ func (m *Member) PutCollector(ctx context.Context, cluster, id string, reg httpa
 		httpapi.TellIndex(ctx, got.Index)
 		return got, nil
 	}
-	if err := cmp.Or(m.checkNode(ctx, body), m.checkTunnel(body)); err != nil {
-		return httpapi.Registered{}, err
-	}
-	if err := m.replaceTokenless(ctx, body); err != nil {
+	if err := cmp.Or(m.checkNode(ctx, body), checkTunnel(body)); err != nil {
 		return httpapi.Registered{}, err
 	}
 	if reg.Worker {
 		if err := m.createPool(ctx, body.Cluster); err != nil {
 			return httpapi.Registered{}, err
 		}
-		reg.Worker = false // an older leader would reject the field
+		reg.Worker = false // the pool exists now, and the leader need not check the right again
 	}
 	return m.register(ctx, body, func(ctx context.Context, c *httpapi.Client) (httpapi.Registered, error) {
 		return c.PutCollector(ctx, cluster, id, reg)
@@ -66,7 +62,7 @@ func (m *Member) PutCollector(ctx context.Context, cluster, id string, reg httpa
 // deliver the files of a mode-all cluster to only some of the collectors that the site's own network has.
 func (m *Member) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, id fsm.CollectorID) error {
 	token := m.host.ShownToken(ctx)
-	if _, listed := m.tables.newest().Clusters[cluster].Collector(id); token == "" || listed {
+	if _, listed := m.tables.current().Clusters[cluster].Collector(id); token == "" || listed {
 		return nil
 	}
 	if m.networkID() == "" { // the write would wait for the first leader, and so bypass this check
@@ -76,16 +72,11 @@ func (m *Member) checkNotOrphan(ctx context.Context, cluster fsm.ClusterName, id
 }
 
 // presentedToken returns the id of the token to record with a collector. It returns "" if the token's
-// record may be missing or a member may be too old for the field, because the registration matters
-// more than the token id.
+// record may be missing, because the registration matters more than the token id.
 func (m *Member) presentedToken(ctx context.Context, reg httpapi.Registration) string {
 	id := reg.Token
 	if !httpapi.Forwarded(ctx) {
 		id = m.host.ShownToken(ctx)
-	}
-	const level = fsm.LevelCollectorTokens
-	if m.CheckLeaderLevel(level) != nil || len(m.peer.Outdated(level)) > 0 {
-		return ""
 	}
 	if m.peer.Status().Role.InRaft() && lacksToken(m.peer.FSM().View(), m.tables.index(), id) {
 		return ""
@@ -142,44 +133,13 @@ func (m *Member) checkCluster(b fsm.CollectorPut) error {
 		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster, message.RunOnMember("collectors rm", message.Word(string(b.ID))))
 }
 
-// checkTunnel validates a registration with the address of a tunnel. The first one in a network is
-// rejected until all raft servers support tunnels, because older members cannot send to the collector.
-// Later ones are not, because a server that is down would count as outdated.
-func (m *Member) checkTunnel(b fsm.CollectorPut) error {
+// checkTunnel rejects a registration with the address of another node's tunnel.
+func checkTunnel(b fsm.CollectorPut) error {
 	node, tunneled := fsm.TunnelNode(b.Address)
-	if !tunneled {
-		return nil
-	}
-	if node != b.Node || !b.External {
+	if tunneled && (node != b.Node || !b.External) {
 		return fmt.Errorf("%w: address %s is reserved for the tunnel of client node %s", httpapi.ErrInvalid, b.Address, node)
 	}
-	for _, cluster := range m.tables.newest().Clusters {
-		if slices.ContainsFunc(cluster.Collectors, fsm.Collector.Tunneled) {
-			return nil
-		}
-	}
-	if old := m.peer.Outdated(fsm.LevelFleet); len(old) > 0 {
-		return fmt.Errorf("%w: first upgrade %s", httpapi.ErrOutdated, strings.Join(old, ", "))
-	}
-	return m.CheckLeaderLevel(fsm.LevelFleet)
-}
-
-// replaceTokenless deletes the collector that a client node had before its first token, if the
-// leader is too old to hand it over.
-func (m *Member) replaceTokenless(ctx context.Context, b fsm.CollectorPut) error {
-	if httpapi.Forwarded(ctx) || !keyring.IsClient(b.Node) || m.CheckLeaderLevel(fsm.LevelHandover) == nil {
-		return nil
-	}
-	table, _ := m.tables.get()
-	old, known := table.Collector(b.ID)
-	if !known || !isFirstToken(b, old) {
-		return nil
-	}
-	err := m.DeleteCollector(ctx, string(old.Cluster), string(old.ID))
-	if errors.Is(err, httpapi.ErrNotFound) {
-		return nil // the local table is stale
-	}
-	return err
+	return nil
 }
 
 // register proposes a registration, locally or through the leader, and returns the result.

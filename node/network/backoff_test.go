@@ -11,7 +11,7 @@ import (
 var errRefused = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 
 func TestHandoverOutlastsTheBackoffOfARegistrar(t *testing.T) {
-	if limit := retry.Control.Limit(); contenderLifetime <= 2*limit || memberGap <= limit {
+	if limit := retry.Control.Limit(); contenderLifetime <= 2*limit {
 		t.Errorf("a registrar may wait for %v", limit)
 	}
 	if limit := retry.Unavailable.Limit(); clientLifetime <= 2*limit {

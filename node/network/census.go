@@ -289,7 +289,7 @@ func (w *absenceWatch) save(c census) {
 func (c *census) addOlder(found []generation.Older, running map[string]membership.Member) {
 	for _, o := range found {
 		successor, isTaken := running[strings.ToLower(o.Name)]
-		hasRejoined := isTaken && successor.NodeID == o.NodeID && o.NodeID != c.self && !o.IsUnaware
+		hasRejoined := isTaken && successor.NodeID == o.NodeID && o.NodeID != c.self
 		if hasRejoined {
 			continue
 		}
@@ -302,10 +302,7 @@ func (c *census) addOlder(found []generation.Older, running map[string]membershi
 		a.state = stateOlder
 		a.older = olderWaiting
 		a.isRunning = true
-		switch {
-		case o.IsUnaware:
-			a.older = olderUnaware
-		case isTaken:
+		if isTaken {
 			a.older = olderReplaced
 		}
 	}

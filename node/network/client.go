@@ -266,7 +266,7 @@ func (c *client) freeID(ctx context.Context, current config.Collector) (kept boo
 // mayFree reports whether the local table leaves anything for freeID to do. A conflict may last for days, and
 // a request for the table with each registration would be expensive on a metered link.
 func (c *client) mayFree(ctx context.Context, current config.Collector) bool {
-	holder, listed := c.tables.newest().Collector(current.ID)
+	holder, listed := c.tables.current().Collector(current.ID)
 	if !listed {
 		return true
 	}
@@ -311,9 +311,6 @@ func (c *client) inheritance(ctx context.Context, cluster fsm.ClusterName) (ids 
 		ids = slices.DeleteFunc(got.Collectors, func(id fsm.CollectorID) bool { return fsm.CheckIdent(string(id)) != nil })
 		return err
 	})
-	if errors.Is(err, httpapi.ErrNotFound) { // an older member; a derived id still matches if the inbox has the same path
-		return nil, nil
-	}
 	return ids, err
 }
 
@@ -359,7 +356,7 @@ func (c *client) leaveSites(ctx context.Context) {
 		}
 		return server.LeaveSites(ctx, c.id.Get().NodeID)
 	})
-	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
+	if err != nil {
 		c.log.Warn("cannot remove this node from the list of sites", "err", err, "remedy", fmt.Sprintf("run %s", message.RunOnMember("sites rm")))
 	}
 }

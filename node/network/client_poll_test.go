@@ -32,7 +32,7 @@ func TestPollsCarryHeartbeats(t *testing.T) {
 		r.cfg.ID, r.beats = "c1", beats
 		poll := func(tag string) httpapi.Watch {
 			w := httpapi.Watch{Tag: tag, Wait: httpapi.MaxWait}
-			beats.Attach(&w, tables.newest())
+			beats.Attach(&w, tables.current())
 			return w
 		}
 		wantRegistrations := func(when string, want int) {
@@ -66,7 +66,7 @@ func TestPollsCarryHeartbeats(t *testing.T) {
 		wantRegistrations("without polls", 3)
 		poll("")
 		time.Sleep(140 * time.Second)
-		wantRegistrations("with an older member", 5)
+		wantRegistrations("with polls that have no tag", 4)
 	})
 }
 
@@ -102,7 +102,7 @@ func (s slowRegistry) PutCollector(ctx context.Context, cluster, id string, reg 
 	return s.registry.PutCollector(ctx, cluster, id, reg)
 }
 
-// A load balancer sends the tagged poll to an older member.
+// A load balancer sends the tagged poll to a server that rejects it.
 func TestClientFallsBackToTheOlderPoll(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
@@ -168,14 +168,14 @@ func TestClientAcceptsAnotherViewOfTheSameTable(t *testing.T) {
 		awaitIndex(t, c.tables, 7)
 		server.set(func(f *fakeServer) {
 			f.handler = func(w http.ResponseWriter, r *http.Request) bool {
-				if r.URL.RawQuery != "" && len(c.tables.newest().Clusters) == 2 {
+				if r.URL.RawQuery != "" && len(c.tables.current().Clusters) == 2 {
 					return false
 				}
 				return json.NewEncoder(w).Encode(httpapi.Clusters{Index: 7, NetworkID: "ours", Clusters: map[string]httpapi.Cluster{"c": {}, "d": {}}}) == nil
 			}
 		})
 		(&Network{client: c}).Reconnect()
-		eventually(t, "the second cluster", func() (bool, string) { return len(c.tables.newest().Clusters) == 2, fmt.Sprint(c.tables.newest()) })
+		eventually(t, "the second cluster", func() (bool, string) { return len(c.tables.current().Clusters) == 2, fmt.Sprint(c.tables.current()) })
 	})
 }
 

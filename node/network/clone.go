@@ -51,7 +51,7 @@ func (n *Network) formerHost(ctx context.Context) string {
 	if host := n.id.Get().OwnAdvertise; host != "" && len(n.machine.Locate(ctx, host).Foreign) > 0 {
 		return host
 	}
-	for _, cluster := range n.tables.newest().Clusters {
+	for _, cluster := range n.tables.current().Clusters {
 		for _, listed := range cluster.Collectors {
 			hasAddress := func(c config.Collector) bool { return n.cfg.Reach(c) == listed.Address }
 			if listed.Node == n.id.Get().NodeID && !slices.ContainsFunc(n.cfg.Collectors, hasAddress) {

@@ -173,7 +173,7 @@ func (m *Member) mayCreatePool(ctx context.Context, name fsm.ClusterName) bool {
 	if ctx.Value(limitedToGrantKey{}) == nil {
 		return true
 	}
-	grant, _ := m.tables.newest().Grant(m.host.ShownToken(ctx))
+	grant, _ := m.tables.current().Grant(m.host.ShownToken(ctx))
 	return slices.Contains(grant.ActiveOptions()[string(name)], config.OptionWorker)
 }
 
@@ -182,7 +182,7 @@ func (m *Member) createPool(ctx context.Context, name fsm.ClusterName) error {
 	if err := m.Confirm(ctx); err != nil {
 		return err
 	}
-	if _, exists := m.tables.newest().Clusters[name]; exists {
+	if _, exists := m.tables.current().Clusters[name]; exists {
 		return nil
 	}
 	if !m.mayCreatePool(ctx, name) {
@@ -229,7 +229,7 @@ func (r *registrar) awaitCluster(ctx context.Context, delay time.Duration, resum
 	defer cancel()
 	for {
 		_, changed := r.tables.get()
-		if _, exists := r.tables.newest().Clusters[r.cfg.Cluster]; exists {
+		if _, exists := r.tables.current().Clusters[r.cfg.Cluster]; exists {
 			return true
 		}
 		select {
@@ -240,14 +240,4 @@ func (r *registrar) awaitCluster(ctx context.Context, delay time.Duration, resum
 			return false
 		}
 	}
-}
-
-// explainOlderServer adds the remedy if a server does not know the field worker. Registering without that field would
-// create the cluster in mode all, in which every worker runs every job.
-func explainOlderServer(err error, cluster fsm.ClusterName) error {
-	if p, ok := errors.AsType[*httpapi.Problem](err); !ok || p.Code != "bad-body" {
-		return err
-	}
-	return message.Errorf("the member is too old to create the cluster of a worker; upgrade it, or run %s",
-		setModeOne(cluster))
 }

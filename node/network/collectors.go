@@ -97,7 +97,7 @@ func (cs *Collectors) FollowMoves(change InboxChange) ([]Move, error) {
 	if cs.isStatic() { // the static file determines the ids
 		return nil, nil
 	}
-	moves := findMoves(cs.assignments.All(), cs.tables.newest(), cs.id.Get().NodeID, change)
+	moves := findMoves(cs.assignments.All(), cs.tables.current(), cs.id.Get().NodeID, change)
 	err := cs.assignments.Change(func(all map[string]assignment) {
 		for _, m := range moves {
 			all[m.To] = all[m.From]
@@ -123,7 +123,7 @@ func (cs *Collectors) Abandoned() (all []AbandonedCollector) {
 	}
 	stored := cs.assignments.All()
 	for _, path := range vacatedPaths(stored, cs.wanted().collectors) {
-		if c, ok := cs.tables.newest().Collector(stored[path].ID); ok && c.Node == cs.id.Get().NodeID {
+		if c, ok := cs.tables.current().Collector(stored[path].ID); ok && c.Node == cs.id.Get().NodeID {
 			all = append(all, AbandonedCollector{c})
 		}
 	}
@@ -266,7 +266,7 @@ func (cs *Collectors) conflictFault(r *registrar) spool.Condition {
 	}
 	id := r.stored().ID
 	hasLasted := time.Since(since) >= conflictGrace
-	holder, listed := cs.tables.newest().Collector(id)
+	holder, listed := cs.tables.current().Collector(id)
 	if !listed || holder.Node == r.nodeID {
 		if !hasLasted {
 			return spool.Condition{}

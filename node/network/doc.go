@@ -47,6 +47,7 @@
 //	proposer          handover.go    commits commands, and passes a collector to its successor
 //	absenceWatch      census.go      finds the absent members; absence.go gives all advice about them
 //	heartbeatMonitor  heartbeats.go  finds the absent collectors
+//	releaseWatch      releases.go    finds the nodes that are too old, by the rule of package release
 //	legacyRegistry    legacy.go      serves legacy collectors, which are those of bucket-relay for Node.js
 //	follower          follow.go      polls other nodes for the table; a client has one too
 //

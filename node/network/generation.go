@@ -25,7 +25,7 @@ const ownNameInterval = 10 * time.Minute
 // watchGenerations constructs the generation's state and its watcher. The node must be a member.
 func (n *Network) watchGenerations() {
 	log := n.log.With("component", "network")
-	n.generation = generation.NewState(n.id, func() fsm.Table { return n.tables.newest() }, n.generationChanged, log)
+	n.generation = generation.NewState(n.id, func() fsm.Table { return n.tables.current() }, n.generationChanged, log)
 	n.watcher = generation.NewWatcher(generation.Config{
 		State:   n.generation,
 		DataDir: n.cfg.DataDir,
@@ -60,14 +60,14 @@ func (n *Network) SiteErr() error {
 	if !n.id.Get().IsOutdated() {
 		return nil
 	}
-	// Sites of every version soon retry after this error, and try their other servers.
+	// Sites soon retry after this error, and try their other servers.
 	return fmt.Errorf("%w: member %s has the table of an older generation, and serves no sites until it has rejoined the network", httpapi.ErrNoLeader, n.cfg.Name)
 }
 
 // RecordClaim records the index that a site of the given network states in its poll.
 func (n *Network) RecordClaim(networkID string, c generation.Claim) {
 	if networkID != "" && networkID == n.ID() {
-		n.claims.Record(c, n.tables.newest())
+		n.claims.Record(c, n.tables.current())
 	}
 }
 

@@ -147,8 +147,7 @@ func (p *proposer) propose(ctx context.Context, cmd fsm.Command) (fsm.Result, er
 }
 
 // withRetryAfter adds to the conflict of a client node's registration how rarely the node may repeat it. Only
-// the leader calls it. An older leader sends no Retry-After, and needs the registration every few seconds.
-// If such a member becomes the leader, a handover before the site's next attempt may take two commands.
+// the leader calls it.
 func withRetryAfter(body fsm.Body, err error) error {
 	put, _ := body.(fsm.CollectorPut)
 	if !put.External || !errors.Is(apierror.From(err), httpapi.ErrConflict) {
@@ -234,15 +233,10 @@ func (p *proposer) portTaken(put fsm.CollectorPut, old fsm.Collector) bool {
 	return found && other.ID != old.ID
 }
 
-// handOver replaces a collector by its successor, under the request id of cmd. While a server
-// does not know that command, it appends a deletion and a registration to the log back to back.
+// handOver replaces a collector by its successor, under the request id of cmd.
 func (p *proposer) handOver(ctx context.Context, cmd fsm.Command, old fsm.Collector, put fsm.CollectorPut) (fsm.Result, error) {
 	cmd.Body = fsm.CollectorReplace{ID: old.ID, Node: old.Node, Successor: put}
 	res, err := p.peer.Propose(ctx, cmd)
-	if errors.Is(err, consensus.ErrOutdated) {
-		cmd.Body = put
-		res, err = p.peer.ProposeAfter(ctx, fsm.CollectorDelete{Cluster: old.Cluster, ID: old.ID}, cmd)
-	}
 	if err == nil {
 		p.contenders.forget(old.ID)
 		p.log.Info("collector handed over to its successor", "collector", put.ID,

@@ -7,7 +7,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/membership"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/network/site"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
@@ -93,37 +92,6 @@ func TestContenderOfAClientNodeOutlastsItsSlowRetries(t *testing.T) {
 	c.lead(2, elected)
 	if _, waiting := c.pending(old, elected.Add(retry.Unavailable.Limit())); !waiting {
 		t.Error("a contender expired before its first retry at a new leader")
-	}
-}
-
-func TestGapFilter(t *testing.T) {
-	member := fsm.Collector{ID: "a", Cluster: "c", Node: "old", State: fsm.StateActive}
-	client, draining, successor := member, member, member
-	client.External, draining.State, successor.Node = true, fsm.StateDraining, "new"
-	revoking := tableAt(2)
-	revoking.Revoked = []string{"t"}
-	members := []membership.Member{{Meta: membership.Meta{NodeID: "new", Name: "N2"}, State: membership.StateAlive}}
-	for name, test := range map[string]struct {
-		had   fsm.Collector
-		owner string
-		next  fsm.Table
-		want  time.Duration
-	}{
-		"replaced member": {member, "n2", tableAt(2), memberGap},
-		"removed member":  {member, "n3", tableAt(2), 0},
-		"client":          {client, "", tableAt(2), clientGap},
-		"draining":        {draining, "n2", tableAt(2), 0},
-		"handed over":     {member, "n2", tableAt(2, successor), 0},
-		"revocation":      {member, "n2", revoking, 0},
-	} {
-		var f gapFilter
-		now, gap := time.Now(), func(c fsm.Collector) time.Duration { return expectedGap(c, test.owner, members) }
-		if got := f.delay(tableAt(1, test.had), test.next, now, gap); got != test.want {
-			t.Errorf("%s: withheld for %s, want %s", name, got, test.want)
-		}
-		if got := f.delay(tableAt(1, test.had), test.next, now.Add(test.want), gap); got != 0 {
-			t.Errorf("%s: withheld for %s after the deadline", name, got)
-		}
 	}
 }
 

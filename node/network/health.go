@@ -197,7 +197,7 @@ func (m *Member) Health(ctx context.Context) (httpapi.Health, error) {
 		out.Warnings = append([]string{withoutOutcome(err.Error())}, m.host.Flowing()...)
 		err = nil
 	}
-	out.DependentSites = httpapi.GroupDependentSites(m.sites.List()) // an older leader omits them
+	out.DependentSites = httpapi.GroupDependentSites(m.sites.List()) // also without a leader
 	return out, err
 }
 

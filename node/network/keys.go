@@ -141,7 +141,7 @@ func (m *Member) problems() []MemberProblem {
 			all[i].Condition = m.absenceCondition(c, a)
 		}
 	}
-	return all
+	return append(m.tooOldProblems(), all...)
 }
 
 // absenceCondition is [census.condition], corrected if the absent member or this one has a wrong network key.

@@ -97,20 +97,6 @@ func (m *Member) CheckLevel(level int) error {
 	return nil
 }
 
-// CheckLeaderLevel returns ErrOutdated if the leader's command level is below level. Such a leader cannot
-// report that error itself.
-func (m *Member) CheckLeaderLevel(level int) error {
-	leader, ok := m.leader()
-	if !ok || leader.Level >= level {
-		return nil
-	}
-	names := m.peer.Outdated(level)
-	if len(names) == 0 { // this node is outside of raft
-		names = []string{leader.Name}
-	}
-	return fmt.Errorf("%w: first upgrade %s", httpapi.ErrOutdated, strings.Join(names, ", "))
-}
-
 // leader returns the leader according to raft, or according to gossip if raft knows no leader.
 func (m *Member) leader() (membership.Member, bool) {
 	id := m.peer.Status().LeaderID

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,10 +25,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/network/naming"
 	"github.com/bucket-relay/bucket-relay/node/network/site"
 )
-
-// commandLevel is the highest feature level of the replicated commands that this program understands. It
-// is gossiped, so that later releases can detect when all members support a command.
-const commandLevel = fsm.LevelWork
 
 // announceTimeout bounds how long gossip may take to announce that the node is stopping.
 const announceTimeout = 2 * time.Second
@@ -142,7 +139,7 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 			Expect:            m.expected(),
 			HasState:          st.HasState,
 			Role:              membership.Role(st.Role),
-			Level:             commandLevel,
+			Level:             cmp.Or(m.level, fsm.LevelCurrent),
 			Keys:              m.guard.KeyNames(),
 			FoundingInboxes:   m.foundingInboxes(),
 		},
@@ -210,6 +207,7 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 		log:        m.log,
 	}
 	heartbeats := &heartbeatMonitor{peer: m.peer, sites: m.sites, tables: m.tables, machine: m.machine, heartbeat: settings.Heartbeat}
+	releases := &releaseWatch{pool: m.pool, sites: m.sites, clients: m.clients, tables: m.tables, versions: map[string]statedVersion{}}
 	m.names.Attach(naming.Roster{Members: m.memberNames, Sites: m.sites.List})
 
 	for _, loop := range []func(context.Context){
@@ -221,6 +219,7 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 		m.absences.loop,       // watches the absent members
 		m.removalLoop,         // finds the removed members that this node still lists
 		m.advertise.loop,      // watches the advertised address
+		releases.loop,         // finds the nodes that are too old
 		m.sites.Loop,          // saves and shares the sites
 		m.expiryLoop,          // removes the workers that have vanished
 		m.legacy.offers.loop,  // watches the ports offered to legacy collectors
@@ -339,7 +338,7 @@ func (m *Member) HasOtherNodes() bool {
 
 // The adapters below give package consensus what it needs from a member: the gossip members, connections and bootstrap probes.
 
-// noLevel keeps a node out of raft until it has announced the network's generation. A version before 0.7.0 never does.
+// noLevel keeps a node out of raft until it has announced the network's generation.
 const noLevel = -1
 
 // membershipView presents the gossip members to raft. Until gossip is open, it lists only this

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -19,7 +20,6 @@ import (
 func (m *Member) stateLoop(ctx context.Context) {
 	known := map[string]string{}
 	var leader string
-	var gaps gapFilter
 	for {
 		// Get the channels before reading the state, so that a change in between triggers another
 		// iteration.
@@ -44,10 +44,7 @@ func (m *Member) stateLoop(ctx context.Context) {
 			m.proposer.contenders.lead(st.Term, time.Now())
 		}
 		m.names.Record(m.memberNames())
-		var release <-chan time.Time
-		if wait := m.publishView(known, &gaps); wait > 0 {
-			release = time.After(wait)
-		}
+		m.publishView(known)
 		select {
 		case <-ctx.Done():
 			return
@@ -56,15 +53,13 @@ func (m *Member) stateLoop(ctx context.Context) {
 			return
 		case <-peer:
 		case <-table:
-		case <-release:
 		}
 	}
 }
 
 // publishView publishes raft's table, and makes gossip forget the nodes that were removed since the
-// last call. known maps the ids of the catalogue to names, and publishView updates it. If the table
-// is withheld during a handover, publishView returns when to try again.
-func (m *Member) publishView(known map[string]string, gaps *gapFilter) (wait time.Duration) {
+// last call. known maps the ids of the catalogue to names, and publishView updates it.
+func (m *Member) publishView(known map[string]string) {
 	view := m.peer.FSM().View()
 	if view.NetworkID != "" { // before the table, because uploaders record which network a table belongs to
 		m.generation.RecordLog()
@@ -75,17 +70,7 @@ func (m *Member) publishView(known map[string]string, gaps *gapFilter) (wait tim
 	current, _ := m.tables.get()
 	// The catalogue of another network lacks this member too, until the leader's next check adds it.
 	if isReplaying(current, view, m.id.Get().NodeID) && !m.hasForeignTable.Load() {
-		return 0
-	}
-	wait = gaps.delay(current, view.Table, time.Now(), func(c fsm.Collector) time.Duration {
-		if m.CheckLevel(fsm.LevelHandover) == nil { // no member hands a collector over in two steps
-			return 0
-		}
-		return expectedGap(c, known[c.Node], m.pool.Members())
-	})
-	if wait > 0 {
-		m.tables.withhold(view.Table)
-		return wait
+		return
 	}
 	m.tables.offer(view.Table)
 	now := make(map[string]string, len(view.Nodes))
@@ -99,7 +84,13 @@ func (m *Member) publishView(known map[string]string, gaps *gapFilter) (wait tim
 		}
 	}
 	maps.Copy(known, now)
-	return 0
+}
+
+// isReplaying reports whether a member without a table is still applying log entries from before it
+// joined. Those tables lack collectors that exist now. The leader enters a member in the catalogue
+// when it joins, so that entry marks the end of the history.
+func isReplaying(current fsm.Table, view fsm.View, self string) bool {
+	return current.Index == 0 && !slices.ContainsFunc(view.Nodes, func(n fsm.Node) bool { return n.ID == self })
 }
 
 // joined stores the network id on disk when it first becomes known. From then on, nodes of other

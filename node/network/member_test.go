@@ -305,7 +305,7 @@ func openWithFakeLeader(t *testing.T, leader *fakeServer) *testNode {
 	pool, err := membership.Open(t.Context(), membership.Config{
 		Meta: membership.Meta{
 			NodeID: datadir.NewID(), NetworkID: "", Name: "leader", Incarnation: 1, HTTPPort: port, RaftPort: unusedPort,
-			HasState: true, Role: membership.Role(httpapi.RoleLeader), Level: commandLevel,
+			HasState: true, Role: membership.Role(httpapi.RoleLeader), Level: fsm.LevelCurrent,
 		},
 		Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
 	})

@@ -66,6 +66,7 @@ type deps struct {
 	wait    networkWait // see Network.WaitForNetwork
 
 	syncDelay     func() time.Duration // see Network.DelaySyncs
+	level         int                  // see Network.StateLevel
 	beforeForeign func(fsm.Table)      // see Network.BeforeForeignTable
 
 	roster     *site.Roster        // nil unless the node is a client with a token
@@ -170,6 +171,10 @@ func (n *Network) WaitForNetwork(evidence string) { n.wait = networkWait{evidenc
 // DelaySyncs makes each sync of raft's store take longer by the current result of delay, which may be nil. Simulations
 // call it before Open.
 func (n *Network) DelaySyncs(delay func() time.Duration) { n.syncDelay = delay }
+
+// StateLevel makes a member gossip another feature level than fsm.LevelCurrent, unless level is 0. It is for simulations.
+// Call it before the member opens.
+func (n *Network) StateLevel(level int) { n.level = level }
 
 // BeforeForeignTable sets a function that the leader calls before it installs a table of another network. Call
 // BeforeForeignTable before Open.

@@ -100,7 +100,7 @@ func TestMembershipViewShowsThisNodeUntilThereIsGossip(t *testing.T) {
 			t.Errorf("before gossip is open: %+v", got)
 		}
 		pool, err := membership.Open(t.Context(), membership.Config{
-			Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Incarnation: 3, HTTPPort: 1, RaftPort: 2, Level: commandLevel},
+			Meta:   membership.Meta{NodeID: datadir.NewID(), Name: "n", Incarnation: 3, HTTPPort: 1, RaftPort: 2, Level: fsm.LevelCurrent},
 			Listen: "127.0.0.1:0", Stack: simnet.Machine(t).Stack(),
 		})
 		if err != nil {

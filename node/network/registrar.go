@@ -206,7 +206,7 @@ func (r *registrar) backOff(ctx context.Context, delay time.Duration, cause erro
 
 // isListedForOther reports whether the table has the collector's id under another node.
 func (r *registrar) isListedForOther() bool {
-	c, listed := r.tables.newest().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
+	c, listed := r.tables.current().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
 	return listed && c.Node != r.nodeID
 }
 
@@ -291,7 +291,7 @@ func (r *registrar) inherit(ctx context.Context) error {
 }
 
 // checkDelisted runs before a member's first registration. It detects that a collector has left the table while its node
-// was down: an operator removed it, or a leader of version 0.6.0 or older did after dead_after.
+// was down: an operator has removed it.
 func (r *registrar) checkDelisted(ctx context.Context) error {
 	known := r.stored()
 	wasRegistered := known.Port != 0 && known.Former == ""
@@ -318,8 +318,8 @@ func (r *registrar) put(ctx context.Context, reg httpapi.Registration) (httpapi.
 		reg.Heartbeat = r.beats.Announced().String()
 	}
 	if r.cfg.Worker {
-		_, exists := r.tables.newest().Clusters[r.cfg.Cluster]
-		reg.Worker = !exists // older members reject the field
+		_, exists := r.tables.current().Clusters[r.cfg.Cluster]
+		reg.Worker = !exists
 	}
 	began := time.Now()
 	got, err := r.network.PutCollector(ctx, string(r.cfg.Cluster), string(r.effective.ID), reg)
@@ -328,9 +328,6 @@ func (r *registrar) put(ctx context.Context, reg httpapi.Registration) (httpapi.
 	}
 	if reg.Worker && errors.Is(err, httpapi.ErrForbidden) {
 		return got, poolDeniedError{err}
-	}
-	if reg.Worker {
-		return got, explainOlderServer(err, r.cfg.Cluster)
 	}
 	return got, err
 }

@@ -2,7 +2,6 @@ package network
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -58,7 +57,7 @@ func (n *Network) TokenRejection() string {
 }
 
 // ServerKeys returns the ids of the network keys of a client node's server, as of the last poll. It
-// returns nil if they are unknown, as they are with an older server.
+// returns nil if they are unknown.
 func (n *Network) ServerKeys() []string {
 	if _, c := n.parts(); c != nil {
 		return c.follower.poller.ServerKeys()
@@ -96,14 +95,14 @@ func (n *Network) SayFarewell(ctx context.Context, left site.Remainder) {
 		}
 		return c.follower.poller.SayFarewell(ctx, server, left)
 	})
-	if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member has no list
+	if err != nil {
 		c.log.Warn("cannot report to the members that this site has ended", "err", err,
 			"remedy", fmt.Sprintf("if it is listed as silent, run %s", message.RunOnMember("sites rm")))
 	}
 }
 
 // IsFirstDevice asks a member whether this node is the first machine that has run under its site's name. It returns false
-// unless the node is a site, and if the member is too old to know. After an error, the caller should ask again.
+// unless the node is a site. After an error, the caller should ask again.
 func (n *Network) IsFirstDevice(ctx context.Context) (bool, error) {
 	_, c := n.parts()
 	if c == nil {
@@ -119,9 +118,6 @@ func (n *Network) IsFirstDevice(ctx context.Context) (bool, error) {
 		answer, err = server.FirstDevice(ctx, c.id.Get().NodeID)
 		return err
 	})
-	if errors.Is(err, httpapi.ErrNotFound) {
-		return false, nil
-	}
 	return answer.First, err
 }
 

@@ -102,7 +102,7 @@ func (n *Network) claimFault(m *Member) spool.Condition {
 	if m.leaderName() == "" {
 		return spool.Condition{}
 	}
-	return n.claims.Condition(n.tables.newest(), n.cfg.DataDir)
+	return n.claims.Condition(n.tables.current(), n.cfg.DataDir)
 }
 
 // CutOff returns a stuck condition if this node is a member, and many sites are silent for a cause at the centre.
@@ -113,8 +113,8 @@ func (n *Network) CutOff() spool.Condition {
 	return spool.Condition{}
 }
 
-// MemberProblems returns a problem for each member that has been absent or silent for 45 s, and then one if the
-// network can lose no more voters. It needs no leader and does not block. It returns nil unless the node is a member.
+// MemberProblems returns a problem for each member that is too old, or has been absent or silent for 45 s, and then one
+// if the network can lose no more voters. It needs no leader and does not block. It returns nil unless the node is a member.
 func (n *Network) MemberProblems() []MemberProblem {
 	if m, _ := n.parts(); m != nil {
 		return m.problems()

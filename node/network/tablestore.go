@@ -30,11 +30,11 @@ type tableStore struct {
 
 	mu            sync.Mutex
 	table         fsm.Table
-	withheld      fsm.Table                     // a newer table that gapFilter delays
+	tooOld        map[string]string             // names by node id; replaced as a whole
 	unreachable   map[string]bool               // node ids, from gossip; replaced as a whole
 	absent        map[fsm.CollectorID]time.Time // last heartbeat of each absent external collector; replaced as a whole
 	absentVersion uint64                        // counts the changes of absent
-	changed       chan struct{}                 // closed and replaced when table or absent changes
+	changed       chan struct{}                 // closed and replaced when table, tooOld or absent changes
 	dirty         chan struct{}                 // capacity 1; signals that the file is out of date
 }
 
@@ -113,7 +113,7 @@ func (s *tableStore) offer(t fsm.Table) bool {
 }
 
 // refresh installs t if it has the current index but other collectors or grants. That happens when a new token
-// lets a client node see other clusters, and when a member has saved the table under an older version.
+// lets a client node see other clusters, and when a member's saved table is of an earlier format that lacks them.
 func (s *tableStore) refresh(t fsm.Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,25 +129,10 @@ func (s *tableStore) isEmpty() bool {
 	return t.Index == 0 && len(t.Clusters) == 0
 }
 
-// withhold records a table that uploaders must not see yet, and wakes the registrars that wait for
-// it.
-func (s *tableStore) withhold(t fsm.Table) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if t.Index > s.withheld.Index {
-		s.withheld = t
-		s.notifyLocked()
-	}
-}
-
-// newest returns the latest table, even if it is withheld.
-func (s *tableStore) newest() fsm.Table {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.withheld.Index > s.table.Index {
-		return s.withheld
-	}
-	return s.table
+// current returns the table.
+func (s *tableStore) current() fsm.Table {
+	t, _ := s.get()
+	return t
 }
 
 // replace installs t regardless of its index. It is used for a legacy server's table and for a
@@ -163,7 +148,6 @@ func (s *tableStore) replace(t fsm.Table) {
 func (s *tableStore) forgetIndex() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.withheld = fsm.Table{}
 	if t := s.table; t.Index > 0 {
 		t.Index = 0
 		s.setLocked(t)
@@ -193,6 +177,23 @@ func (s *tableStore) setUnreachable(nodes map[string]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unreachable = nodes
+}
+
+// setTooOld records the nodes that are too old.
+func (s *tableStore) setTooOld(names map[string]string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !maps.Equal(s.tooOld, names) {
+		s.tooOld = names
+		s.notifyLocked()
+	}
+}
+
+// tooOldNodes returns the names of the nodes that are too old, by node id. The caller must not modify the map.
+func (s *tableStore) tooOldNodes() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.tooOld
 }
 
 // absentees returns the time of the last heartbeat of each absent external collector, and a version

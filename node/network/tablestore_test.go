@@ -179,10 +179,10 @@ func TestPartialClusterIsNeitherSavedNorKept(t *testing.T) {
 	if err := a.save(); err != nil {
 		t.Fatal(err)
 	}
-	if saved := openTableStore(dir, log).newest(); saved.Index != 5 || len(saved.Clusters) != 0 {
+	if saved := openTableStore(dir, log).current(); saved.Index != 5 || len(saved.Clusters) != 0 {
 		t.Errorf("the saved table is %+v", saved)
 	}
-	if a.refresh(tableAt(5)); len(a.newest().WithoutPartial().Clusters) != 1 {
+	if a.refresh(tableAt(5)); len(a.current().WithoutPartial().Clusters) != 1 {
 		t.Error("the complete cluster did not replace the partial one")
 	}
 }

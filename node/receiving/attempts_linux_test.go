@@ -88,15 +88,3 @@ func TestStopEndsOnlyItsJobAndPublishesNothing(t *testing.T) {
 		})
 	}
 }
-
-// A runner of version 0.11.0 writes no report, and would ignore the order.
-func TestStopIsDeclinedWithoutTheRunnersReport(t *testing.T) {
-	testWork(t, nil, func(t *testing.T, b *workBench) {
-		b.upload("job")
-		b.must(os.Remove(b.journalFiles("attempts")[0]))
-		job := b.act(spool.JobStop, "job")
-		if job.State != spool.ProcessingRunning || job.Attempt.Number != 0 || len(b.journalFiles("stop/*")) > 0 {
-			t.Errorf("got %+v", job)
-		}
-	})
-}

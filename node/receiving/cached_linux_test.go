@@ -264,7 +264,7 @@ func TestRecordOfAProcessedJobOutlastsARestart(t *testing.T) {
 		b.restart()
 		b.wantState("a", spool.ProcessingDone)
 
-		b.must(os.Remove(b.journalFiles("done")[0])) // as in a directory of version 0.11.0
+		b.must(os.Remove(b.journalFiles("done")[0])) // as in a directory that 0.11.0 has written
 		b.restart()
 		b.wantState("a", spool.ProcessingUnknown)
 	})

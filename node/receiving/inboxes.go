@@ -45,7 +45,7 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, Pause, NodeNames, OnMemberName and History are required.
+// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, Pause, OnMemberName and History are required.
 type Config struct {
 	Machine   *dial.Machine // opens the ports
 	DataDir   string
@@ -69,10 +69,6 @@ type Config struct {
 	Identify func(*http.Request) spool.Sender
 	// MayCollect is transfer.CollectorConfig.MayCollect.
 	MayCollect func(r *http.Request, cluster string) bool
-	// OnOtherNetwork, if not nil, is called for an authorized upload that names another network.
-	OnOtherNetwork func(r *http.Request, networkID string)
-	// NodeNames returns the names of the known nodes by id.
-	NodeNames func() map[string]string
 	// OnMemberName gets the id and the name that a sender with the network key states. It must not block.
 	OnMemberName func(id, name string)
 	History      *history.Log
@@ -122,7 +118,7 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 		log:     cfg.Logger,
 		ledgers: ledgers,
 		paths:   paths,
-		names:   &senderNames{list: cfg.NodeNames, onMember: cfg.OnMemberName},
+		names:   &senderNames{onMember: cfg.OnMemberName},
 		added:   make(chan struct{}),
 		unbound: map[string]error{},
 	}, nil
@@ -168,7 +164,6 @@ func (in *Inboxes) Open(
 		NameSender:     in.names.of,
 		KeyScope:       keyScope,
 		Logger:         log,
-		OnOtherNetwork: in.cfg.OnOtherNetwork,
 		OpenBase:       r.baseOpener(),
 		OutboxID:       r.outboxID,
 		TakeOver:       r.takeOver,

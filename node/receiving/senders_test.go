@@ -2,14 +2,12 @@ package receiving
 
 import (
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestOnlyCredentialsNameASenderWithoutTheNetworkKey(t *testing.T) {
-	names := senderNames{list: func() map[string]string { return map[string]string{"id1": "hub", "id2": "id2"} }}
+	var names senderNames
 	for _, c := range []struct {
 		from           spool.Sender
 		name, id, want string
@@ -20,7 +18,6 @@ func TestOnlyCredentialsNameASenderWithoutTheNetworkKey(t *testing.T) {
 		{spool.Sender{Proof: spool.ProofToken}, "hub", "id1", "_unknown"},
 		{spool.Sender{Proof: spool.ProofNone}, "hub", "id1", "_unknown"},
 		{spool.Sender{Proof: spool.ProofMember}, "hub2", "id3", "hub2"},
-		{spool.Sender{Proof: spool.ProofMember}, "", "id1", "hub"},
 		{spool.Sender{Proof: spool.ProofMember}, "", "id2", "_node-id2"},
 		{spool.Sender{}, "any", "", "any"},
 		{spool.Sender{}, "", "id3", "_node-id3"},
@@ -30,20 +27,4 @@ func TestOnlyCredentialsNameASenderWithoutTheNetworkKey(t *testing.T) {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}
-}
-
-func TestNamesAreNotListedForEveryFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		listings, name := 0, ""
-		names := senderNames{list: func() map[string]string { listings++; return map[string]string{"id": name} }}
-		names.lookUp("id")
-		name = "hub"
-		early := names.lookUp("id")
-		time.Sleep(2 * unknownNameAge)
-		names.lookUp("id")
-		time.Sleep(2 * unknownNameAge)
-		if late := names.lookUp("id"); early != "" || late != "hub" || listings != 2 {
-			t.Errorf("got %q and %q after %d listings", early, late, listings)
-		}
-	})
 }

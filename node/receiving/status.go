@@ -172,8 +172,7 @@ func obstacleIssue(subject health.Subject, obstacles []inbox.Obstacle) health.Is
 	if len(obstacles) > len(reasons) {
 		reason += fmt.Sprintf("; %d entries cause rejections in all", len(obstacles))
 	}
-	retry := message.Run("dead retry").With("--all").With("--code", message.Word(httpapi.CodeUnwritable)).Mention()
-	remedy := message.Format("%s; the senders keep the files and retry them automatically; a sender of version 0.9.0 or earlier needs %s", strings.Join(remedies, "; for the next entry, "), retry)
+	remedy := message.Format("%s; the senders keep the files and retry them automatically", strings.Join(remedies, "; for the next entry, "))
 	return subject.Issue("obstacles", spool.Stuck(spool.CodeDisk, message.Of(reason).OneLine(), remedy))
 }
 

@@ -34,6 +34,8 @@ type Network interface {
 	AwaitingTable() spool.Condition
 	// Outdated is healthy unless the table belongs to an older generation. The channel of Table signals a change.
 	Outdated() spool.Condition
+	// Refusal is healthy unless a node is too old to exchange files. The channel of Table signals a change.
+	Refusal(nodeID string) spool.Condition
 	// AwaitsFounders reports whether the table with an index may lack the inbox of a founding member.
 	AwaitsFounders(index uint64) bool
 	// TokenRejection returns why the servers do not accept a client node's token, or "".

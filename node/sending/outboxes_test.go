@@ -29,6 +29,7 @@ type staticNetwork struct{}
 func (staticNetwork) ID() string                      { return "" }
 func (staticNetwork) Down() map[fsm.CollectorID]bool  { return nil }
 func (staticNetwork) AwaitsFounders(uint64) bool      { return false }
+func (staticNetwork) Refusal(string) spool.Condition  { return spool.Condition{} }
 func (staticNetwork) Outdated() spool.Condition       { return spool.Condition{} }
 func (staticNetwork) AwaitingTable() spool.Condition  { return spool.Condition{} }
 func (staticNetwork) TokenRejection() string          { return "" }

@@ -125,7 +125,7 @@ func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 		Table:     table.WithoutPartial(),
 		Pools:     rt.pools.list(),
 		Urgent:    c.Nexthop.Urgent(),
-		Paused:    rt.pauses.of(c.Name),
+		Paused:    rt.withRefusals(rt.pauses.of(c.Name), table),
 	}
 	rt.Restored.Follow(table)
 	if unadopted, isHeld := rt.Restored.Holds(c.Spool, table.Index); isHeld {
@@ -145,6 +145,17 @@ func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 		routes.Paused = func(fsm.ClusterName, fsm.CollectorID) spool.Condition { return outdated }
 	}
 	return routes
+}
+
+// pauseFunc is the type of delivery.Routes.Paused.
+type pauseFunc = func(fsm.ClusterName, fsm.CollectorID) spool.Condition
+
+// withRefusals also pauses the queues for the nodes that are too old.
+func (rt *Router) withRefusals(paused pauseFunc, table fsm.Table) pauseFunc {
+	return func(cluster fsm.ClusterName, id fsm.CollectorID) spool.Condition {
+		collector, _ := table.Clusters[cluster].Collector(id)
+		return spool.Worst(paused(cluster, id), rt.network.Refusal(collector.Node))
+	}
 }
 
 // outboxRules binds the routing rules to one outbox.

@@ -39,6 +39,6 @@
 //
 // # Stability
 //
-// Every exported name of this package keeps working in every later release. [Config] may gain fields, so use
-// field names in its literals.
+// Every exported name of this package keeps working, unless an upgrade step in the changelog says why not.
+// [Config] may gain fields, so use field names in its literals.
 package bucket

@@ -310,21 +310,3 @@ func (p *poll) recordReport() (wantsReport bool, err error) {
 	c.Caller = r.Caller()
 	return p.server.cfg.RecordContact(c), nil
 }
-
-// recordOlderSite records the long poll of a client node that is too old to send reports. Only its
-// certificate identifies it.
-func (p *poll) recordOlderSite() {
-	const shortestPoll = 20 * time.Second // an older node's next poll may be that long
-	if p.site != "" || p.wait == 0 || p.server.cfg.Static {
-		return
-	}
-	if caller := p.r.Caller(); caller.Node != "" && caller.Token != "" {
-		p.server.cfg.RecordContact(httpapi.SiteContact{
-			NodeID:  caller.Node,
-			Proven:  true,
-			Caller:  caller,
-			Address: httpapi.RemoteIP(p.r.Request),
-			Every:   max(p.wait, shortestPoll),
-		})
-	}
-}

@@ -111,7 +111,6 @@ func (s *Server) clusters(w http.ResponseWriter, r *admin.Request) error {
 		return err
 	}
 	defer endRun()
-	p.recordOlderSite()
 	maxAge := snapshotLifetime
 	if p.wait == 0 && p.site == "" && r.Method == http.MethodGet {
 		maxAge = 0 // a command shows the hints to a person, and must agree with the list of members
@@ -158,7 +157,6 @@ func (s *Server) watch(w http.ResponseWriter, r *admin.Request) error {
 	if err := p.admitRun(); err != nil {
 		return err
 	}
-	p.recordOlderSite()
 	wantsReport, err := p.recordReport()
 	if err != nil {
 		return err

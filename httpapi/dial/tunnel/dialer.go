@@ -132,8 +132,6 @@ func (e *gatewayError) add(server string, err error) {
 		// every gateway gives the same reason
 		e.rejection = p
 		cause = describe(err)
-	} else if errors.Is(err, ErrOldServer) && e.rejection == nil {
-		e.rejection = err
 	}
 	e.handshake = e.handshake || dial.Connected(err)
 	if !slices.Contains(e.causes, cause) {

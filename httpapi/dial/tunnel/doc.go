@@ -18,7 +18,7 @@
 //
 // A caller that has verified the gateway's certificate adds "Relay-Encryption: outer" to the second request. The
 // gateway repeats the header in its response if it has the collector, has verified the caller's certificate, and the
-// request was not forwarded. The tunnel is then enclosed. Older nodes neither send nor repeat the header.
+// request was not forwarded. The tunnel is then enclosed.
 //
 // A parked connection carries these messages until the site has answered 'C':
 //

@@ -184,16 +184,14 @@ func (g *Gateway) follow(ctx context.Context, d dial.Dialer, to destination, mov
 }
 
 // openMember connects to the collector of another member through that member's gateway. The collector
-// then allows for a slow link, and may listen on loopback. An older member is dialed directly.
+// then allows for a slow link, and may listen on loopback.
 func (g *Gateway) openMember(ctx context.Context, d dial.Dialer, to destination, local bool) (net.Conn, error) {
 	if member := g.cfg.Members()[to.collector.Node]; member != "" && !local {
 		conn, err := connectAt(ctx, g.cfg.Access, member, d, to.address, hop{local: true})
-		if err == nil {
-			return conn, nil
-		}
-		if !errors.Is(err, ErrOldServer) {
+		if err != nil {
 			return nil, unreachable("the gateway cannot connect through the collector's node at %s: %s", member, describe(err))
 		}
+		return conn, nil
 	}
 	conn, err := d.Dial(ctx, to.address)
 	if err != nil {

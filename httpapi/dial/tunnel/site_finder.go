@@ -159,7 +159,7 @@ type movedError struct {
 
 func (e movedError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap returns the rejection that an older gateway understands.
+// Unwrap returns the rejection that is sent to the caller.
 func (movedError) Unwrap() error { return unreachable("the site's tunnel has moved to another member") }
 
 // parseWaiting returns 0 for a missing or invalid value, which only costs time.
@@ -191,7 +191,7 @@ func (l *listing) askLoop(ctx context.Context, from origin, found func()) {
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		parked, err := l.ask(ctx, from)
-		if _, rejected := errors.AsType[*httpapi.Problem](err); rejected { // as by an older member
+		if _, rejected := errors.AsType[*httpapi.Problem](err); rejected {
 			return
 		}
 		for range min(parked.Connections, maxParkedPerSite) {

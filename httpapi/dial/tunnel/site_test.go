@@ -130,27 +130,6 @@ func TestSitePingsAtTheSharedKeepAliveInterval(t *testing.T) {
 	})
 }
 
-// A member of version 0.6.0 costs a second connection.
-func TestResponseTimeoutPausesDuringASecondDial(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, _, err := upgradeRequest{access: httpapi.Access{
-			Route: func(context.Context, dial.Dialer, string) (net.Conn, error) {
-				time.Sleep(2 * responseTimeout)
-				conn, _ := net.Pipe()
-				return conn, nil
-			},
-			Secure: func(ctx context.Context, address string, connect httpapi.Dial) (net.Conn, error) {
-				_, _ = connect(ctx, address)
-				_, _ = connect(ctx, address)
-				return nil, io.EOF
-			},
-		}}.send(t.Context())
-		if !errors.Is(err, io.EOF) {
-			t.Error(err)
-		}
-	})
-}
-
 // switchingSelector selects one gateway until it is closed, and another one afterwards.
 type switchingSelector chan struct{}
 

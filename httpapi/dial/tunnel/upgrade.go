@@ -22,7 +22,7 @@ import (
 const (
 	protocol   = "bucket-relay-tunnel"
 	pathTunnel = "/v1/tunnel"
-	// headerTunnel marks the rejections of a gateway. An older server rejects the unknown path without it.
+	// headerTunnel marks the rejections of a gateway. Version 0.12.0 reads it.
 	headerTunnel = "Relay-Tunnel"
 	// headerRoundTrip carries the round trip from the gateway to the collector in a 101 response.
 	headerRoundTrip = "Relay-Round-Trip"
@@ -35,9 +35,6 @@ const (
 	// maxResponseBytes limits all responses to one request.
 	maxResponseBytes = 64 << 10
 )
-
-// ErrOldServer is returned when a server does not know the routes of this package.
-var ErrOldServer = errors.New("it runs an older version without tunnels")
 
 // errSilent is the cause when a gateway does not respond.
 var errSilent = errors.New("no response in time")
@@ -65,14 +62,14 @@ func hostPortOf(server string) string {
 }
 
 // send returns the upgraded connection and the header of the response 101. A rejection is a
-// *[httpapi.Problem] or ErrOldServer.
+// *[httpapi.Problem].
 func (u upgradeRequest) send(ctx context.Context) (net.Conn, http.Header, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := dial.NewStallTimer(responseTimeout, func() { cancel(errSilent) })
 	defer timer.Stop()
 	conn, err := u.access.Secure(ctx, u.server, func(ctx context.Context, address string) (net.Conn, error) {
-		timer.Stop() // it may follow an earlier connection, whose handshake has failed
+		timer.Stop() // the dialer has its own timeout
 		conn, err := u.access.Route.Dial(ctx, dial.Dialer{From: u.access.From, Timeout: u.timeout}, address)
 		if err == nil {
 			timer.Start(conn)
@@ -128,13 +125,9 @@ func (u upgradeRequest) exchange(conn net.Conn, timer *dial.StallTimer) (http.He
 	}
 }
 
-// rejection returns the error for a final response. An older server responds 404, or 403 to a caller
-// that may not read its status.
+// rejection returns the error for a final response.
 func rejection(resp *http.Response) error {
 	status := resp.StatusCode
-	if resp.Header.Get(headerTunnel) == "" && (status == http.StatusNotFound || status == http.StatusForbidden) {
-		return ErrOldServer
-	}
 	if member := resp.Header.Get(headerMoved); member != "" {
 		return movedError{member, parseWaiting(resp.Header)}
 	}

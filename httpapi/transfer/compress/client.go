@@ -65,7 +65,7 @@ func (c *clientConn) readReply(peer *Peer) error {
 	case reply == replyBusy:
 		peer.recordDeclined("the collector has too many compressed connections")
 	default:
-		peer.recordDeclined("the collector runs an older version, or an HTTP proxy is in between")
+		peer.recordDeclined("an HTTP proxy is in between, or the collector is bucket-relay for Node.js")
 	}
 	return ErrDeclined
 }

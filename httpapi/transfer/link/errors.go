@@ -76,10 +76,9 @@ const (
 // Codes for a file that was not sent, because the collector could not store its name.
 const (
 	CodeNoSubdirectories = "no-subdirectories" // the name has a slash
-	CodeNoExtendedNames  = "no-extended-names" // the collector's release is too old for the name
-	CodeNoDeepPaths      = "no-deep-paths"     // the collector's release is too old for a path with so many directories
-	CodeNoTree           = "no-tree"           // the entry is hidden, executable or a directory
-	CodeLegacyName       = "legacy-name"       // the Node.js collector would lose the file
+
+	CodeNoTree     = "no-tree"     // the entry is hidden, executable or a directory
+	CodeLegacyName = "legacy-name" // the Node.js collector would lose the file
 )
 
 // Codes from a collector that decide what happens to a file. A collector has others too.
@@ -245,7 +244,7 @@ func (e *Error) FileSpecific() bool {
 // NameUnsupported reports whether the collector cannot store the file's name until an operator acts.
 func (e *Error) NameUnsupported() bool {
 	switch e.Code {
-	case CodeNoSubdirectories, CodeNoExtendedNames, CodeNoDeepPaths, CodeNoTree, CodeLegacyName:
+	case CodeNoSubdirectories, CodeNoTree, CodeLegacyName:
 		return true
 	}
 	return false

@@ -115,12 +115,9 @@ type Capabilities struct {
 	Legacy bool
 	// Batches reports that Send can deliver several small files in one request. It implies Known.
 	Batches bool
-	// Accepts is the level that the collector has announced. ExtendedNames reports its support for names that fail
-	// [spool.IsBasicName], and DeepPaths for paths beyond [spool.BasicDepth]. The link asks the collector only
-	// when such a name is offered, so callers offer any legal name regardless of these fields.
-	Accepts       spool.Acceptance
-	ExtendedNames bool
-	DeepPaths     bool
+	// Accepts is the level that the collector has announced. The link asks the collector only when a name needs a
+	// higher level, so callers offer any legal name regardless of this field.
+	Accepts spool.Acceptance
 }
 
 // Receipts reports whether the collector is known to issue receipts and to keep a ledger, so that
@@ -138,8 +135,7 @@ type Offer struct {
 	Settled []spool.Watermark // the watermarks of the outbox that issued Key
 	// After is the idempotency key of an earlier file that the collector must have published, or "".
 	// A collector that has no record of that file publishes nothing and responds [CodeAfterUnknown].
-	// Collectors of version 0.4.0 or earlier ignore After. Offers share a request only if they have
-	// the same After.
+	// Offers share a request only if they have the same After.
 	After string
 	// Resume reports that the collector may have part of the file. Set it after an interrupted
 	// attempt. It is ignored for a collector that cannot resume.

@@ -27,7 +27,7 @@ const (
 	minRequests = 4
 
 	// codeTooSlow is the code with which a collector aborts a body that arrives too slowly.
-	// Collectors of version 0.3.0 and earlier require 16 KiB/s.
+	// That happens if so many requests to different collectors share the rate that each waits long for its turn.
 	codeTooSlow = "too-slow"
 	// savedBytes is the most that a request saves up after such an abort. To save up means to wait,
 	// before the request starts, for the time that the bytes take at the limit, and then to send
@@ -35,7 +35,7 @@ const (
 	// resume it.
 	savedBytes = 1 << 20
 	// savingTime is how long after an abort the requests of a link keep saving up. The link then
-	// sends at a steady rate again, because the collector may have been upgraded.
+	// sends at a steady rate again, because fewer requests may share the rate by then.
 	savingTime = time.Hour
 )
 

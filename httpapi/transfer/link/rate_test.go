@@ -64,8 +64,8 @@ func TestLowRateAllowsFewRequests(t *testing.T) {
 	}
 }
 
-// strictLink behaves like a collector of version 0.3.0 or earlier: it aborts a body that delivers
-// less than 160 KiB in 10 s, and keeps the part of a file of 1 MiB or more.
+// strictLink aborts a body that delivers less than 160 KiB in 10 s, and keeps the part of a file of 1 MiB or more. A real
+// collector needs less, but a request may get nothing for 10 s while many others take their turns.
 type strictLink struct {
 	Link
 	have int64
@@ -99,6 +99,40 @@ func TestLowRateDeliversToACollectorThatRequiresMore(t *testing.T) {
 				t.Errorf("%d bytes: %.0f bytes/s, %v", size, got, r[0].Err)
 			}
 		}
+	})
+}
+
+// patientLink aborts a body as a collector does: if no byte arrives for 10 s.
+type patientLink struct{ Link }
+
+func (patientLink) Send(_ context.Context, offers []Offer) []spool.Result {
+	o := offers[0]
+	buf := make([]byte, 1<<10)
+	for have := int64(0); have < o.Size; have += int64(len(buf)) {
+		began := time.Now()
+		_, _ = o.Body.ReadAt(buf, have)
+		if time.Since(began) > 10*time.Second {
+			return []spool.Result{{Err: &Error{Outcome: Transient, Code: codeTooSlow}}}
+		}
+	}
+	return make([]spool.Result, 1)
+}
+
+// Each of the 40 requests gets its turn only every 20 s.
+func TestLowRateDeliversToManyCollectors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 16 << 10
+		open := NewRateLimit(2000).Wrap(func(Endpoint) Link { return patientLink{} })
+		var wg sync.WaitGroup
+		for range 40 {
+			wg.Go(func() {
+				offer := Offer{Arrival: spool.Arrival{Size: size}, Body: bytes.NewReader(make([]byte, size))}
+				if err := open(Endpoint{}).Send(t.Context(), []Offer{offer})[0].Err; err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
 	})
 }
 

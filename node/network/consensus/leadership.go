@@ -143,6 +143,6 @@ func (l leaderRaft) Do(ctx context.Context, a voters.Action, index uint64) error
 	default:
 		panic(fmt.Sprintf("consensus: no such step: %s", a.Step))
 	}
-	_, err := l.apply(ctx, nil, fsm.Command{Body: body})
+	_, err := l.apply(ctx, fsm.Command{Body: body})
 	return err
 }

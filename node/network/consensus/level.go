@@ -7,12 +7,13 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus/voters"
 )
 
 // requireLevel returns ErrOutdated unless every server supports the given feature level (see
 // [fsm.Command.Level]). That is the case if the state already has the level, or if every server has
-// announced it through gossip. A server that gossip does not know counts as outdated.
+// announced it through gossip. A server that gossip does not know counts as one of the oldest supported release.
 //
 // If the state does not have the level yet, requireLevel locks the configuration, so that no
 // outdated server is added before the caller's command is applied. The caller must call done to
@@ -40,7 +41,7 @@ func (p *Peer) Outdated(level int) (names []string) {
 	}
 	members := p.cfg.Members.Members()
 	for _, s := range p.Servers() {
-		var m voters.Member
+		m := voters.Member{Level: fsm.LevelOldest}
 		if i := slices.IndexFunc(members, func(m voters.Member) bool { return m.ID == s.ID }); i >= 0 {
 			m = members[i]
 		}

@@ -31,16 +31,6 @@ const catchUpInterval = 5 * time.Millisecond
 //   - ErrOutdated: some server does not support the command.
 //   - An error of package fsm: every replica rejected c.
 func (p *Peer) Propose(ctx context.Context, c fsm.Command) (fsm.Result, error) {
-	return p.ProposeAfter(ctx, nil, c)
-}
-
-// ProposeAfter is like Propose, but appends an additional command, with the body first, to the log
-// before c. It does not wait for the additional command to be committed, so replicas apply both in
-// quick succession. Only the outcome of c is returned.
-//
-// The argument first may be nil. Its feature level is not checked, so it must be a command that
-// every release understands.
-func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if err := p.checkLeader(); err != nil {
@@ -51,11 +41,11 @@ func (p *Peer) ProposeAfter(ctx context.Context, first fsm.Body, c fsm.Command) 
 		return fsm.Result{}, err
 	}
 	defer done()
-	return p.apply(ctx, first, c)
+	return p.apply(ctx, c)
 }
 
-// apply is ProposeAfter without a timeout.
-func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Result, error) {
+// apply is Propose without a timeout and without the check of the level.
+func (p *Peer) apply(ctx context.Context, c fsm.Command) (fsm.Result, error) {
 	if err := p.checkLeader(); err != nil {
 		return fsm.Result{}, err
 	}
@@ -67,11 +57,6 @@ func (p *Peer) apply(ctx context.Context, first fsm.Body, c fsm.Command) (fsm.Re
 	}
 	var applied raft.ApplyFuture
 	err := p.engine.calls.await(ctx, func() raft.Future {
-		if first != nil {
-			if f, ok := p.enqueue(ctx, fsm.Command{ReqID: p.cfg.NewID(), Actor: c.Actor, Body: first}).(doneFuture); ok {
-				return f
-			}
-		}
 		f := p.enqueue(ctx, c)
 		if a, ok := f.(raft.ApplyFuture); ok {
 			applied = a

@@ -41,7 +41,7 @@ type addressFile struct {
 const addressFileVersion = 1
 
 const (
-	// invitationPrefix marks the record of an invitation. An older member stores and shares it like that of an unknown node.
+	// invitationPrefix marks the record of an invitation.
 	invitationPrefix = "invitation:"
 	// maxInvitationRecords limits those records. The oldest one is dropped, and its invitation then causes no warning.
 	maxInvitationRecords = 256

@@ -89,7 +89,7 @@ func TestOnlyTheLatestInvitationsKeepTheirServers(t *testing.T) {
 			a.SetInvited(strconv.Itoa(i), []string{"https://a"})
 		}
 		_, changed := a.all()
-		a.merge(old) // as from an older member, which drops nothing
+		a.merge(old)
 		select {
 		case <-changed:
 			t.Error("a dropped record would be shared again")

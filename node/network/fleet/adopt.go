@@ -155,7 +155,7 @@ func statedNetwork(orphans []visitor, own string) (string, error) {
 		foreign = v
 	}
 	if i := slices.IndexFunc(orphans, func(v visitor) bool { return v.Network == "" }); i >= 0 && foreign.Network == "" {
-		return "", httpapi.Problemf(httpapi.ErrConflict, "%s has not stated its network, as a version before 0.5.0 does only when it sends a file; %s", orphans[i].name(), remedy)
+		return "", httpapi.Problemf(httpapi.ErrConflict, "%s has not stated its network; %s", orphans[i].name(), remedy)
 	}
 	return cmp.Or(foreign.Network, own), nil
 }
@@ -212,7 +212,7 @@ func (a Admin) recordOrphan(ctx context.Context, v visitor, plan httpapi.Adopted
 			return err
 		}
 	}
-	getsGrant := v.Grant.Site != "" && a.Records.CheckGrantLevel() == nil
+	getsGrant := v.Grant.Site != ""
 	if !a.Sites.cfg.Raft.FSM().View().HasToken(v.Token.ID) {
 		record := httpapi.Token{
 			ID:      v.Token.ID,

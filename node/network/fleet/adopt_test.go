@@ -30,7 +30,7 @@ func TestVisitsShowTheNetworkOfASite(t *testing.T) {
 		want   string
 	}{
 		"a new site accepts the table":            {[]Visit{first, long}, ownNetwork},
-		"an older site rejects it":                {[]Visit{first, first}, ""},
+		"a new site rejects it":                   {[]Visit{first, first}, ""},
 		"long polls were meant for a lost member": {[]Visit{long, long}, ""},
 		"a site states its network":               {[]Visit{long, stated}, lostNetwork},
 		"a site was reset":                        {[]Visit{stated, first, long}, ownNetwork},
@@ -59,7 +59,7 @@ func TestAdoptionNeverGuessesTheNetwork(t *testing.T) {
 		"no site":                {want: ownNetwork},
 		"one site states it":     {stated: []string{"", lostNetwork}, want: lostNetwork},
 		"a late site":            {stated: []string{ownNetwork}, want: ownNetwork},
-		"only older sites":       {stated: []string{""}, err: httpapi.ErrConflict},
+		"no site states one":     {stated: []string{""}, err: httpapi.ErrConflict},
 		"two networks":           {stated: []string{lostNetwork, thirdNetwork}, err: httpapi.ErrConflict},
 		"the operator chooses":   {req: httpapi.SiteAdoption{Network: thirdNetwork}, stated: []string{lostNetwork, thirdNetwork}, want: thirdNetwork},
 		"a wrong snapshot":       {req: httpapi.SiteAdoption{Network: thirdNetwork}, stated: []string{"", lostNetwork}, err: httpapi.ErrConflict},

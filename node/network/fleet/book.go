@@ -40,6 +40,8 @@ type Book struct {
 	urgent chan struct{} // capacity 1: a change should be saved soon
 	saving sync.Mutex    // serializes writes of the file; taken before mu
 
+	releaseChanged chan struct{} // capacity 1: a site that is or was too old has sent a report
+
 	mu      sync.Mutex
 	entries map[string]*entry // by node id
 	serial  uint64            // counts the changes
@@ -81,6 +83,8 @@ func NewBook(server string, log *slog.Logger) *Book {
 		changed: make(chan struct{}),
 		entries: map[string]*entry{},
 		tunnels: map[string][]*runTunnel{},
+
+		releaseChanged: make(chan struct{}, 1),
 	}
 }
 
@@ -379,6 +383,9 @@ func (b *Book) setReportLocked(e *entry, report *httpapi.StoredReport) {
 	next := &httpapi.StoredReport{SiteReport: report.Bounded(), Serial: report.Serial, At: report.At}
 	if isUrgentReport(e.Report, next) {
 		await.Signal(b.urgent)
+	}
+	if isTooOld(e.lastReport) || isTooOld(next) {
+		await.Signal(b.releaseChanged)
 	}
 	e.Report = next
 	e.lastReport = next

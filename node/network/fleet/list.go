@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network/release"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
@@ -23,8 +24,6 @@ type Surroundings struct {
 	Running   map[string]bool           // by the name of a member
 	Stopped   map[string]time.Time      // when gossip lost each member, by name
 	Keys      []string                  // ids of this member's network keys
-	// HasOlderMembers is set if a site may be in contact with a member that does not share its contacts.
-	HasOlderMembers bool
 	// Receivers has the sites with a collector that the book may have no record of, by node id. They are
 	// listed too, so that the limits of the book never hide a machine that receives files.
 	Receivers map[string]Receiver
@@ -277,7 +276,10 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 	if isVanishing(s, around.Table) { // its last report is obsolete, and the senders report the jobs that wait
 		return spool.Condition{}
 	}
-	var token, silence, reported spool.Condition
+	var token, tooOld, silence, reported spool.Condition
+	if isTooOld(e.Report) {
+		tooOld = release.Refusal(s.Name)
+	}
 	if s.Revoked {
 		token = spool.Stuck(spool.CodeToken, fmt.Sprintf("its token %s was revoked", e.Token), e.lockedOutRemedy(s, around.Table))
 	} else if s.TokenExpires != nil && now.After(*s.TokenExpires) {
@@ -290,14 +292,11 @@ func (e entry) condition(s httpapi.Site, sharedToken spool.Condition, around Sur
 		silence = spool.Waiting(spool.CodeSilent, "silent: no contact since "+s.LastContact.Format(time.RFC3339),
 			message.Format("check the site's power and its link; if the site is retired, run %s", removeCommand(s.Name)))
 		silence.Since = s.LastContact
-		if around.HasOlderMembers {
-			silence.SetReason("%s, unless it uses a member of an older version", silence.ReasonText())
-		}
 	}
 	if e.Report != nil {
 		reported = e.Report.Condition(e.Report.At)
 	}
-	return spool.Worst(token, around.lostTokens.revoked[e.Token], e.cloned(),
+	return spool.Worst(token, around.lostTokens.revoked[e.Token], e.cloned(), tooOld,
 		e.formerDevice(around, spool.Worst(sharedToken, reported)), sharedToken,
 		around.lostTokens.unrecorded[e.Token], around.lost[e.Token].condition(), clockCondition(s), silence, reported)
 }

@@ -149,18 +149,11 @@ func (a Admin) adoptRights(ctx context.Context, all []lostRights) error {
 	if len(all) == 0 {
 		return nil
 	}
-	if err := a.Records.CheckGrantLevel(); err != nil {
-		return err
-	}
 	var changes []grantChange
-	recordsDecisions := a.Records.RecordsDecisions()
 	for _, l := range all {
 		next := l.merged
 		next.Revision = l.grant.Revision + 1
-		next.Decisions = nil
-		if recordsDecisions {
-			next.Decisions = access.DecideAll(l.grant, l.decidedAt(time.Now()))
-		}
+		next.Decisions = access.DecideAll(l.grant, l.decidedAt(time.Now()))
 		changes = append(changes, grantChange{next: next, alsoWithdraws: []string{httpapi.ScopeUnknown}})
 	}
 	if err := a.putGrantChanges(ctx, changes); err != nil {

@@ -23,7 +23,7 @@ type Visit struct {
 	Token   fsm.Token // the record that the token would have
 	Grant   fsm.Grant // likewise; it has no Site if the token names none
 	Address string    // IP address
-	// Network is the network id that the site states. It is empty for a new site, and for versions before 0.5.0.
+	// Network is the network id that the site states. It is empty for a new site.
 	Network string
 	// IsLongPoll is false for a site's first poll after a failure. The site continues with long polls only if it
 	// has accepted the table in the response.
@@ -80,11 +80,8 @@ func (vs *visitors) get(token string) visitor {
 // record records a poll at a member of the network own.
 func (vs *visitors) record(visit Visit, own string, now time.Time) {
 	vs.update(visit.Token.ID, func(v *visitor) {
-		switch {
-		case visit.IsLongPoll && v.hasChecked:
+		if visit.IsLongPoll && v.hasChecked {
 			visit.Network = own
-		case visit.Network == "" && v.isForeign(own): // from an upload of an older site
-			visit.Network = v.Network
 		}
 		*v = visitor{visit, now, v.hasChecked || !visit.IsLongPoll}
 	})
@@ -145,14 +142,6 @@ func (o *Orphans) needsFirstPoll(v visitor) bool {
 	}
 	view, complete := o.tokenView()
 	return complete && v.isUnrecorded(view)
-}
-
-// RecordOtherNetwork records that the holder of a token has addressed a collector of another network. Sites
-// before 0.5.0 state their network in no other request.
-func (o *Orphans) RecordOtherNetwork(token, networkID string) {
-	if token != "" {
-		o.visitors.update(token, func(v *visitor) { v.Network = networkID })
-	}
 }
 
 // tokenView returns raft's state. Only a raft member that has caught up has the complete records of tokens.

@@ -38,9 +38,6 @@ func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none http
 	if err != nil {
 		return none, err
 	}
-	if err := cmp.Or(a.Records.CheckGrantLevel(), a.Records.CheckSendOptionLevel(req.SendOptions)); err != nil {
-		return none, err
-	}
 	if err := a.Member.Confirm(ctx); err != nil {
 		return none, err
 	}
@@ -50,7 +47,6 @@ func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none http
 	}
 	table, _ := a.Sites.cfg.Table()
 	change.lost = a.Sites.lostRights()
-	change.recordsDecisions = a.Records.RecordsDecisions()
 	done, grants, err := change.plan(rightsHolders(a.Sites.List(), table, records.Tokens), table, time.Now())
 	if err != nil || req.DryRun || len(grants) == 0 {
 		return done, err

@@ -25,8 +25,7 @@ type rightsChange struct {
 	add, remove []string      // scopes
 	lifetime    time.Duration // 0 if the request has none
 
-	lost             map[string]lostRights // by token id
-	recordsDecisions bool
+	lost map[string]lostRights // by token id
 }
 
 func parseRightsChange(req httpapi.SiteChange) (c rightsChange, err error) {
@@ -111,7 +110,7 @@ func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step g
 	changesSite := !step.after.Equal(step.before)
 	changesGrant := !step.next.Equal(g)
 	switch {
-	case len(step.next.Scopes) == 0, changesSite && !changesGrant && !c.recordsDecisions:
+	case len(step.next.Scopes) == 0:
 		return step, message.Errorf("its token has changes that the network has lost; run %s, and then repeat this change", message.Run("sites adopt").Mention())
 	case step.next.Check() != nil:
 		return step, errors.New("it would have more than 100 rights; use the cluster '*' instead")
@@ -121,10 +120,7 @@ func (c rightsChange) planGrant(g fsm.Grant, byName bool, now time.Time) (step g
 	}
 	step.isChange = changesSite || changesGrant
 	step.next.Revision = g.Revision + 1
-	step.next.Decisions = nil
-	if c.recordsDecisions {
-		step.next.Decisions = access.Decide(g, slices.Concat(c.namedParts(), access.DifferingParts(g, step.next)), lost.decidedAt(now))
-	}
+	step.next.Decisions = access.Decide(g, slices.Concat(c.namedParts(), access.DifferingParts(g, step.next)), lost.decidedAt(now))
 	return step, nil
 }
 

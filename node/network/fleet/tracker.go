@@ -108,9 +108,6 @@ func (t *Tracker) surroundings() Surroundings {
 		} else {
 			around.Stopped[one.Name] = one.Since
 		}
-		if one.Reachable() && one.Level < fsm.LevelFleet {
-			around.HasOlderMembers = true
-		}
 	}
 	for _, one := range t.cfg.Raft.FSM().View().Nodes { // gossip may not know a stopped member
 		around.Members = append(around.Members, one.Name, one.ID)
@@ -170,21 +167,7 @@ func (t *Tracker) AbsorbHeartbeat(ctx context.Context, b fsm.CollectorPut) (http
 	if !same || !t.book.RecordBeat(b, t.cfg.Raft.FSM().Beat(b.ID).Last) {
 		return httpapi.Registered{}, false
 	}
-	return httpapi.Registered{ID: string(old.ID), Port: old.Port, Index: table.Index}, t.sharesHeartbeats()
-}
-
-// sharesHeartbeats reports whether all raft members learn of heartbeats without raft. An older raft member
-// would consider a collector absent unless its heartbeats are in the log.
-func (t *Tracker) sharesHeartbeats() bool {
-	if len(t.cfg.Raft.Outdated(fsm.LevelFleet)) > 0 {
-		return false
-	}
-	for _, one := range t.cfg.Gossip.Members() {
-		if one.Reachable() && consensus.Role(one.Role).InRaft() && one.Level < fsm.LevelFleet {
-			return false
-		}
-	}
-	return true
+	return httpapi.Registered{ID: string(old.ID), Port: old.Port, Index: table.Index}, true
 }
 
 // withCollectorNames names the collectors in the reports of sites, which refer to them by id.
@@ -281,14 +264,14 @@ func followerSharePause(members int) time.Duration {
 }
 
 // sharePeers returns the members to share the sites with. One member is the distributor: it sends to all others,
-// and they send only to it. The distributor is the leader. If there is no leader or it is too old, it is the
+// and they send only to it. The distributor is the leader. If there is no leader, it is the
 // raft member with the lowest id.
 func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 	self := t.cfg.Identity.Get().NodeID
 	var able []membership.Member
 	distributor := ""
 	for _, one := range members {
-		if !one.Reachable() || one.Level < fsm.LevelFleet {
+		if !one.Reachable() {
 			continue
 		}
 		able = append(able, one)
@@ -296,7 +279,7 @@ func (t *Tracker) sharePeers(members []membership.Member) map[sharePeer]bool {
 			distributor = one.NodeID
 		}
 	}
-	if leader, known := t.cfg.Leader(); known && leader.Level >= fsm.LevelFleet {
+	if leader, known := t.cfg.Leader(); known {
 		distributor = leader.NodeID
 	}
 	peers := map[sharePeer]bool{}

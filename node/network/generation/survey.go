@@ -3,7 +3,6 @@ package generation
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -26,8 +25,6 @@ type Older struct {
 	Peer
 	NodeID string
 	Since  time.Time // of the first response
-	// IsUnaware is set if the member's version does not know generations. It then still serves sites.
-	IsUnaware bool
 
 	seen time.Time
 }
@@ -110,9 +107,6 @@ func (w *Watcher) ask(ctx context.Context, p Peer) {
 		return
 	}
 	other, err := c.ExchangeGenerations(ctx, w.notice())
-	if errors.Is(err, httpapi.ErrNotFound) {
-		w.askUnaware(ctx, c, p)
-	}
 	if err != nil {
 		return
 	}
@@ -124,22 +118,6 @@ func (w *Watcher) ask(ctx context.Context, p Peer) {
 	if other.NodeID != id.NodeID && (other.NetworkID == id.NetworkID || isSuccessor) {
 		w.cfg.Member.Invite(other.Gossip)
 	}
-}
-
-// askUnaware examines a member whose version has no generations. If it takes part in raft, its log is of the first
-// generation, because no later generation admits it to raft.
-func (w *Watcher) askUnaware(ctx context.Context, c *httpapi.Client, p Peer) {
-	id := w.state.id.Get()
-	if id.NetworkGeneration == 0 {
-		return
-	}
-	st, err := c.Status(ctx)
-	if err != nil || st.NetworkID != id.NetworkID {
-		return
-	}
-	isInRaft := slices.Contains([]httpapi.Role{httpapi.RoleLeader, httpapi.RoleVoter, httpapi.RoleNonvoter}, st.Role)
-	hasOlderTable := st.Index > 0 && st.Index < id.NetworkGeneration
-	w.recordOlder(Older{Peer: Peer{st.Name, p.HTTP}, NodeID: st.NodeID, IsUnaware: true}, isInRaft || hasOlderTable)
 }
 
 // Exchange receives the notice of another member, and returns this member's notice.

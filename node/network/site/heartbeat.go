@@ -10,20 +10,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
-const (
-	// keepOpenInterval is a heartbeat interval that keeps the connection open. An older member closes an
-	// idle connection after a minute.
-	keepOpenInterval = 50 * time.Second
-	// handshakeCost is the traffic of a TLS handshake, as a multiple of the traffic of one heartbeat. From
-	// a heartbeat interval of handshakeCost*keepOpenInterval, it is cheaper to let the connection close.
-	handshakeCost = 5
-	// maxAnnounced limits an interval that includes delays. Members take 24 hours to mean no heartbeats.
-	maxAnnounced = 12 * time.Hour
-)
+// maxAnnounced limits an interval that includes delays. Members take 24 hours to mean no heartbeats.
+const maxAnnounced = 12 * time.Hour
 
 // Heartbeats lets the long poll of a client node carry the heartbeats of its collectors, which costs
 // a few bytes instead of a second connection and a request for each collector. A registrar sends a
-// heartbeat itself whenever the poll does not, for example because the server is too old. Safe for
+// heartbeat itself whenever the poll does not, for example because the server has rejected it. Safe for
 // concurrent use.
 type Heartbeats struct {
 	interval  time.Duration // network.heartbeat
@@ -72,8 +64,6 @@ func (h *Heartbeats) UntilOverdue(id fsm.CollectorID) time.Duration {
 	limit := h.interval
 	if h.carried {
 		limit = h.announcedLocked() * 3 / 2 // the next poll starts a little after the interval
-	} else if limit < handshakeCost*keepOpenInterval {
-		limit = min(limit, keepOpenInterval)
 	}
 	return limit - time.Since(h.by[id].sent)
 }

@@ -55,7 +55,7 @@ func (p *Poller) ServerKeys() []string {
 }
 
 // Poll waits for a table that differs from current, for at most wait. It returns nil and no error if
-// there is none, or if the poll must be repeated in its older form. networkID is empty until the node has a network.
+// there is none, or if the poll must be repeated without a tag. networkID is empty until the node has a network.
 func (p *Poller) Poll(
 	ctx context.Context, c *httpapi.Client, networkID string, current fsm.Table, wait time.Duration,
 ) (*httpapi.Clusters, error) {
@@ -148,7 +148,7 @@ func (p *Poller) canProveIdentity() bool {
 }
 
 // recordFailure handles a failed poll. It returns nil if the server rejected a poll with a tag. The
-// cause may be a heartbeat or an older server, and neither affects the table.
+// cause may be a heartbeat or the report, and neither affects the table.
 func (p *Poller) recordFailure(c *httpapi.Client, req httpapi.Watch, err error) error {
 	_, rejected := errors.AsType[*httpapi.Problem](err)
 	rejected = rejected || errors.Is(err, httpapi.ErrForeign)
@@ -177,7 +177,7 @@ type Remainder struct {
 }
 
 // SayFarewell reports to a member that the site has ended. Without a remainder, the site leaves the list of sites. Otherwise it
-// stays there with a last report, which members of every version show as stuck. The site must have stopped polling.
+// stays there with a last report, which the members show as stuck. The site must have stopped polling.
 func (p *Poller) SayFarewell(ctx context.Context, c *httpapi.Client, left Remainder) error {
 	err := p.sendFarewell(ctx, c, left)
 	if errors.Is(err, httpapi.ErrForbidden) {

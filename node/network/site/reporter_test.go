@@ -72,7 +72,7 @@ func simulateDay(t *testing.T, spools func(minute int) []httpapi.Spool) (d day) 
 		var current httpapi.SiteReport
 		r, outdated := NewReporter(time.Minute, sampled(func() httpapi.SiteReport { return current })), 0
 		for minute := range 24 * 60 {
-			all, st := spools(minute), httpapi.Status{Name: "truck-17", Version: "0.4.0"}
+			all, st := spools(minute), httpapi.Status{Name: "truck-17", Version: "0.13.0"}
 			st.SetCondition(all[0].Condition())
 			current = ReportOf(st, all)
 			if w := pollOf(r); w.Report != nil {

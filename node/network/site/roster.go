@@ -59,7 +59,7 @@ func NewRoster(cfg RosterConfig) *Roster {
 }
 
 // Learn takes the addresses that an authenticated member of the site's network announces. An empty list changes
-// nothing, because an older member or one that has just started sends none.
+// nothing, because a member that has just started sends none.
 func (r *Roster) Learn(members []httpapi.MemberAddresses) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

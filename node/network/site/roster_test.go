@@ -119,7 +119,7 @@ func TestSiteForgetsRemovedMembersButNeverItsOwnServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := runRoster(t, t.TempDir(), "a")
 		f.learn("a b c")
-		f.learn("") // an older member
+		f.learn("") // a member that has just started
 		wantPolled(t, f.Roster, "a b c")
 		f.set("a", errRefused)
 		f.learn("c")

@@ -29,7 +29,7 @@ func TestRetryPolicyDependsOnTheCostOfAnAttempt(t *testing.T) {
 		{both(errRefused, noTunnel), retry.Offline},
 		{both(errRefused, httpapi.ErrNoToken), retry.Rejected},
 		{both(syscall.ECONNRESET, httpapi.ErrConflict), retry.Control},
-		{both(httpapi.ProblemOf(httpapi.ErrUnavailable), httpapi.ProblemOf(httpapi.ErrConflict)), retry.Control}, // an older leader
+		{both(httpapi.ProblemOf(httpapi.ErrUnavailable), httpapi.ProblemOf(httpapi.ErrConflict)), retry.Control}, // a conflict without Retry-After
 		{both(httpapi.ProblemOf(httpapi.ErrUnavailable), &httpapi.Problem{Code: "conflict", RetryAfter: 30 * time.Second}), retry.Unavailable},
 		{both(syscall.ECONNRESET, httpapi.ErrNoLeader), retry.Unavailable},
 	} {

@@ -201,8 +201,6 @@ func (t *Tunnels) Condition() spool.Condition {
 // remedyFor returns what an operator must do about a tunnel's error, or nil if a retry may succeed.
 func (t *Tunnels) remedyFor(err error) message.Text {
 	switch {
-	case errors.Is(err, tunnel.ErrOldServer):
-		return message.Of("upgrade the members; the tunnels then open by themselves")
 	case errors.Is(err, httpapi.ErrClone):
 		return httpapi.CloneRemedy()
 	case errors.Is(err, proxy.ErrDenied):
@@ -216,8 +214,8 @@ func (t *Tunnels) remedyFor(err error) message.Text {
 }
 
 // RegistrationErr returns why a site may not register its collectors at a server now, or nil. The tunnel to
-// that server must be open, for two reasons. An older server would list a collector that it cannot reach.
-// And the registration of an absent collector ends the backoff of its senders, which then connect at once.
+// that server must be open, because the registration of an absent collector ends the backoff of its senders, which
+// then connect at once.
 func (t *Tunnels) RegistrationErr(server string) error {
 	if t.site != nil && !t.site.IsOpen(server) {
 		return fmt.Errorf("waiting for a tunnel to %s", server)

@@ -35,12 +35,11 @@ type Collector struct {
 	// AcknowledgesProcessed reports that the collector asks senders to retain their files.
 	AcknowledgesProcessed bool
 
-	isWorker     bool
-	ignoresAfter bool // it does not know Relay-After
-	dir          string
-	listener     *faultyListener
-	requests     atomic.Int64
-	inbox        *recordingInbox // nil for a legacy collector
+	isWorker bool
+	dir      string
+	listener *faultyListener
+	requests atomic.Int64
+	inbox    *recordingInbox // nil for a legacy collector
 }
 
 // StartCollector runs the collector endpoint of package transfer with an inbox on disk. The collector
@@ -70,22 +69,18 @@ func startCurrentCollector(t *testing.T, cfg inbox.Config) *Collector {
 	}, func(h http.Handler) http.Handler { return h })
 }
 
-// StartOlderCollector is like StartCollector, but the collector supports no compression, no
-// compact batches, no ordered batches and no Relay-After. It is also what a sender sees through an HTTP proxy that drops unknown headers.
-func StartOlderCollector(t *testing.T) *Collector {
+// StartProxiedCollector is like StartCollector, but the sender sees neither compression nor compact batches, as through
+// an HTTP proxy.
+func StartProxiedCollector(t *testing.T) *Collector {
 	t.Helper()
-	c := startCollector(t, inbox.Config{}, func(ln net.Listener) net.Listener { return ln }, func(h http.Handler) http.Handler {
+	return startCollector(t, inbox.Config{}, func(ln net.Listener) net.Listener { return ln }, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPost && !strings.HasPrefix(r.Header.Get("Content-Type"), "multipart/mixed") {
 				t.Errorf("a batch has the type %s, which was not announced", r.Header.Get("Content-Type"))
 			}
-			r.Header.Del("Relay-In-Order")
-			r.Header.Del("Relay-After")
 			h.ServeHTTP(unannounced{w}, r)
 		})
 	})
-	c.ignoresAfter = true
-	return c
 }
 
 // unannounced removes the announcement of compact batches from a response.

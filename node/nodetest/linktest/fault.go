@@ -62,7 +62,7 @@ type faultyConn struct {
 }
 
 // Write implements net.Conn. 100 Continue always passes, so that the collector receives the body.
-// So does a 400, with which an older collector declines compression.
+// So does a 400, with which a proxy declines compression.
 func (c *faultyConn) Write(p []byte) (int, error) {
 	fault := Fault(c.fault.Load())
 	if fault == NoFault || bytes.HasPrefix(p, []byte("HTTP/1.1 100 ")) || bytes.HasPrefix(p, []byte("HTTP/1.1 400 ")) {

@@ -35,7 +35,6 @@ func StartLegacyCollector(t *testing.T) *Collector {
 	c := newCollector(t)
 	c.Endpoint.Node = link.NoNode
 	c.Legacy = true
-	c.ignoresAfter = true
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {

@@ -108,7 +108,7 @@ func testAfter(f *fixture) {
 			}
 			return offers
 		}
-		if f.collector.ignoresAfter {
+		if f.collector.Legacy {
 			f.mustDeliver(offersAfter("lost")...)
 			continue
 		}

@@ -63,7 +63,7 @@ func runChain(t *testing.T, seed uint64) {
 	f := &faults{rng: rand.New(rand.NewPCG(seed, 0)), injected: map[string]int{}}
 	first, second, third := newMachine(t, f), newMachine(t, f), newMachine(t, f)
 	middle := second.addCollector("middle", protocol(seed%2))
-	last, audit := third.addCollector("last", protocol((seed+1)%2)), third.addCollector("audit", protocol((seed+2)%3))
+	last, audit := third.addCollector("last", protocol((seed+1)%2)), third.addCollector("audit", protocol(seed%2))
 	source, processed, commands := first.mkdir("out"), second.mkdir("out"), &lines{}
 	isAudited := func(name string) bool { return name[2] == '3' || name[2] == '4' || strings.HasSuffix(name, "key0") }
 	first.addUploader(source, func(name string) []*collector {

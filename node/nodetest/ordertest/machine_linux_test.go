@@ -226,7 +226,6 @@ type protocol int
 const (
 	compactBatches protocol = iota
 	multipartBatches
-	noOrderedBatches // like a collector of version 0.3.0
 )
 
 // collector is a numbered inbox behind a faulty network.
@@ -274,9 +273,6 @@ func (c *collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	r = r.Clone(context.Background())
-	if c.protocol == noOrderedBatches {
-		r.Header.Del("Relay-In-Order")
-	}
 	cut := len(body) > 0 && c.faults.strikes("request cut", 12)
 	if cut {
 		body = body[:c.faults.intN(len(body))]

@@ -165,12 +165,11 @@ func resumeRemedy(id fsm.CollectorID) message.Text {
 	return message.Format("%s ends the pause; until then, the files are kept", message.RunAtCollector(id, "resume", message.Word("collector"), message.CollectorID(id)))
 }
 
-// codeIO is the response of a collector whose disk has failed. Versions up to 0.8.0 use it for an obstacle too.
+// codeIO is the response of a collector whose disk has failed.
 const codeIO = "io"
 
 func diskErrorRemedy(id fsm.CollectorID) message.Text {
-	return message.Format("if this persists, run %s and follow the remedy; the files are kept; "+
-		"an inbox of version 0.8.0 or earlier also responds so if only one of its directories fails", message.RunAtCollector(id, "status"))
+	return message.Format("if this persists, run %s and follow the remedy; the files are kept", message.RunAtCollector(id, "status"))
 }
 
 // Another collector responds at the address in the table. That is brief unless the node cannot update its table.
@@ -238,9 +237,6 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 			remedy = intake.AccessRemedy(userdb.OwnName(), q.env.outbox.Dir())
 		}
 		return spool.Stuck(spool.CodeUnreadable, message.Format("file %s cannot be read: %s", f.item.Name, f.reason), remedy)
-	case link.CodeNoExtendedNames, link.CodeNoDeepPaths:
-		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason),
-			message.Format("upgrade the node of %s; the files are then delivered within a minute", d.collector())).WithCause(f.code)
 	case link.CodeLegacyName:
 		remedy := message.Format("replace %s with a bucket-relay node", d.collector())
 		if !q.env.outbox.Ordered() { // unpacking and renaming would change the order
@@ -250,10 +246,10 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s to %s: %s", f.item.Name, d.collector(), f.reason), remedy)
 	case link.CodeNoTree:
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s lacks the option `tree`", f.item.Name, d.collector()),
-			message.Format("run %s; an older version must be upgraded first", message.AddAtCollector(q.id, string(q.cluster)+",tree")))
+			message.Format("run %s", message.AddAtCollector(q.id, string(q.cluster)+",tree")))
 	case link.CodeNoSubdirectories:
 		return spool.Stuck(spool.CodeUnsupported, message.Format("cannot send %s, because %s does not accept files in subdirectories", f.item.Name, d.collector()),
-			message.Format("run %s; an older version must be upgraded first, and a Node.js collector does not support subdirectories",
+			message.Format("run %s; a Node.js collector does not support subdirectories",
 				message.AddAtCollector(q.id, string(q.cluster)).With("--subdirectories")))
 	}
 	return healthy

@@ -76,7 +76,7 @@ func (ff *FailedFiles) Each(ctx context.Context, visit func(FailedFile) error) e
 // deleted. Any other inbox retries its dead letter, because order and routing keys bind the file to it.
 func (ff *FailedFiles) Retry(ctx context.Context, match func(FailedFile) bool) error {
 	return ff.change(ctx, match, ff.retry, func(at *jobsAt) message.Text {
-		if at.isOlder() {
+		if at.hasDeclined() {
 			return message.Format("%s, so it keeps its dead letters of the retried files; do not retry them, but remove them with %s",
 				at.problem(), message.RunAtCollector(at.collector.id, "dead rm", message.Choice("ID")).With("--yes"))
 		}
@@ -203,7 +203,7 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 
 func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
 	kept := b.discard(ctx, at, files)
-	if at.isOlder() {
+	if at.hasDeclined() {
 		return 0, mustActThere(at, "dead rm")
 	}
 	gone := slices.DeleteFunc(slices.Clone(files), func(f *retainedFile) bool { return slices.Contains(kept, f) })
@@ -316,7 +316,7 @@ func failedFile(at *jobsAt, it outbox.Item, why explanation) FailedFile {
 	}
 	switch {
 	case why.hasText, why.isSettled:
-	case at.isOlder():
+	case at.hasDeclined():
 		file.Note = message.Format("%s; %s shows the error texts", at.problem(), message.RunAtCollector(at.collector.id, "dead ls"))
 	case at.failure != nil:
 		file.Note = message.Format("%s, so the error texts are unknown", at.problem())

@@ -13,7 +13,7 @@ import (
 )
 
 // The collectors of the fixture offer no actions for jobs.
-func TestFailedFilesAtAnOlderCollector(t *testing.T) {
+func TestFailedFilesAtACollectorThatDeclinesActions(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()
 		b.deliver("bad")
@@ -27,10 +27,10 @@ func TestFailedFilesAtAnOlderCollector(t *testing.T) {
 		}
 
 		err := files.Remove(t.Context(), all)
-		if !errors.Is(err, ErrNotChanged) || !strings.Contains(err.Error(), "0.10.0") {
+		if !errors.Is(err, ErrNotChanged) || !strings.Contains(err.Error(), "lacks the option") {
 			t.Errorf("remove: %v", err)
 		}
-		if listed.Cause != "exit code 65" || !strings.Contains(listed.Note.String(), "0.10.0") {
+		if listed.Cause != "exit code 65" || !strings.Contains(listed.Note.String(), "lacks the option") {
 			t.Errorf("listed %+v", listed)
 		}
 		b.wantRetained("a", 1, 0)

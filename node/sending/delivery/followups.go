@@ -164,11 +164,11 @@ func (fu *followUps) send(action spool.WorkerAction, ids []spool.ID) (isOver boo
 	}
 	at := newJobsAt(fu.queue)
 	at.act(fu.env.ctx, action, ids)
-	if at.isOlder() {
+	if at.hasDeclined() {
 		fu.env.cfg.Logger.Warn("an inbox may keep files that were cancelled, removed or retried elsewhere", "files", len(ids),
 			"cause", at.problem(), "remedy", "delete the files and their dead letters there")
 	}
-	return at.failure == nil || at.isOlder()
+	return at.failure == nil || at.hasDeclined()
 }
 
 // next returns the follow-ups for one request. A pause or a send window holds back all but an operator's discards.

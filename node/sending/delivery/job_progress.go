@@ -105,7 +105,7 @@ func (q *queue) dropCancelled(qu *query) error {
 	for _, b := range q.selectAmong(qu.holder, qu.files, func(f *retainedFile) bool { return f.job().IsCancelled }) {
 		at := &jobsAt{collector: qu.holder.to, target: qu.target}
 		b.dropEnded(at)
-		if at.failure != nil && !at.isOlder() {
+		if at.failure != nil && !at.hasDeclined() {
 			return at.failure
 		}
 	}

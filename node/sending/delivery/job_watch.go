@@ -108,8 +108,8 @@ func watchAll(ctx context.Context, all []*jobsAt, timeout time.Duration) []Watch
 			w.ask(ctx, at)
 			switch {
 			case at.failure == nil:
-			case at.isOlder():
-				w.Why = "runs version 0.10.0 or earlier"
+			case at.hasDeclined():
+				w.Why = "lacks the option `processed`"
 			case !at.target.listed:
 				w.Why = "has left the table"
 			case ctx.Err() != nil:
@@ -127,18 +127,12 @@ func watchAll(ctx context.Context, all []*jobsAt, timeout time.Duration) []Watch
 func (w *Watched) ask(ctx context.Context, at *jobsAt) {
 	w.Cluster = at.collector.cluster
 	w.Collector = at.collector.id
-	action := spool.JobWatch
 	isExhausted := map[*holder]bool{}
 	for _, b := range at.batches {
 		if isExhausted[b.holder] {
 			continue
 		}
-		reports := at.act(ctx, action, b.idsOf(b.files))
-		if at.isOlder() && action == spool.JobWatch { // version 0.11.0 says at least which jobs are running
-			action = spool.JobExplain
-			at.failure = nil
-			reports = at.act(ctx, action, b.idsOf(b.files))
-		}
+		reports := at.act(ctx, spool.JobWatch, b.idsOf(b.files))
 		if reports == nil {
 			w.Unknown += len(b.files)
 			continue

@@ -139,14 +139,14 @@ func (at *jobsAt) discard(ctx context.Context, ids []spool.ID) []spool.Job {
 // The caller should then store its follow-ups.
 func (at *jobsAt) actOrDefer(ctx context.Context, action spool.WorkerAction, ids []spool.ID) []spool.Job {
 	jobs := at.act(ctx, action, ids)
-	if len(jobs) < len(ids) && !at.isOlder() {
+	if len(jobs) < len(ids) && !at.hasDeclined() {
 		at.collector.followUps.add(spool.JobDiscard, ids)
 	}
 	return jobs
 }
 
-// isOlder reports whether the collector has declined an action.
-func (at *jobsAt) isOlder() bool {
+// hasDeclined reports whether the collector has declined an action, because it no longer acknowledges processed files.
+func (at *jobsAt) hasDeclined() bool {
 	return at.failure != nil && at.failure.Code == link.CodeNotAcknowledged
 }
 
@@ -156,8 +156,8 @@ func (at *jobsAt) name() message.Text {
 
 // problem says why the collector has not acted. A request must have failed.
 func (at *jobsAt) problem() message.Text {
-	if at.isOlder() {
-		return message.Format("%s runs version 0.10.0 or earlier", at.name())
+	if at.hasDeclined() {
+		return message.Format("%s lacks the option `processed`", at.name())
 	}
 	return message.Format("%s does not respond (%s)", at.name(), at.failure.Cause())
 }

@@ -104,7 +104,6 @@ func TestUnwritableFileKeepsItsPlaceInAnOrderedQueue(t *testing.T) {
 	})
 }
 
-// An inbox of version 0.8.0 reports an obstacle as a disk error.
 func TestDiskErrorOfAnInboxIsNotBlamedOnTheNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"), cluster("c", fsm.ModeAll, "a"))
@@ -112,7 +111,7 @@ func TestDiskErrorOfAnInboxIsNotBlamedOnTheNetwork(t *testing.T) {
 		b.drop("file")
 		b.start()
 		b.advance(time.Minute)
-		b.wantOnlyWaiting("only one of its directories")
+		b.wantOnlyWaiting("on the node of inbox a and follow the remedy")
 	})
 }
 

@@ -223,10 +223,10 @@ func (w *withdrawer) stop(ctx context.Context, at *jobsAt, ids []spool.ID, jobs 
 	for i, j := range jobs {
 		switch {
 		case !isRunning(j):
-		case reports == nil && !stopping.isOlder():
+		case reports == nil && stopping.hasDeclined():
+			w.noteLocked(message.Format("%s, so it cannot end a running job; stop the job there", stopping.problem()))
+		case reports == nil:
 			w.noteLocked(message.Format("%s, so its running jobs may finish; repeat the command", stopping.problem()))
-		case reports == nil, isRunning(reports[i]) && reports[i].Attempt.Number == 0:
-			w.noteLocked(message.Format("%s or its `each` runs version 0.11.0, which cannot end a running job; stop the job there", at.name()))
 		case isRunning(reports[i]):
 			isStopped[i] = true
 		default: // the attempt has just ended
@@ -255,7 +255,7 @@ func (w *withdrawer) classify(at *jobsAt, files []*retainedFile, jobs []spool.Jo
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := &w.result
-	if at.isOlder() {
+	if at.hasDeclined() {
 		r.Left += len(files)
 		return nil
 	}
@@ -387,8 +387,8 @@ func (w *withdrawer) noteFailure(at *jobsAt) {
 	defer w.mu.Unlock()
 	switch {
 	case at.failure == nil:
-	case at.isOlder():
-		w.noteLocked(message.Format("%s lacks the option processed or runs version 0.10.0 or earlier, so it keeps the files that it has", at.name()))
+	case at.hasDeclined():
+		w.noteLocked(message.Format("%s lacks the option processed, so it keeps the files that it has", at.name()))
 	case !at.target.listed:
 		w.noteLocked(message.Format("%s has left the table; it drops its files if it returns", at.name()))
 	default:

@@ -63,7 +63,7 @@ func TestConformanceWithRateLimit(t *testing.T) {
 func TestConformanceWithCompression(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) *linktest.Collector{
 		"current": linktest.StartCollector, "acknowledging": linktest.StartAcknowledgingCollector,
-		"older": linktest.StartOlderCollector, "legacy": linktest.StartLegacyCollector, "worker": linktest.StartWorker,
+		"proxied": linktest.StartProxiedCollector, "legacy": linktest.StartLegacyCollector, "worker": linktest.StartWorker,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "acknowledging" || name == "legacy" { // the standard tier tests these collectors only without compression

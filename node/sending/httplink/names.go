@@ -1,7 +1,6 @@
 package httplink
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -9,9 +8,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Not every collector accepts every legal name. An older collector rejects such a file permanently,
-// and the Node.js collector responds "success" and loses it. A link therefore asks the collector
-// what it supports before it sends a name that is at risk.
+// Not every collector accepts every legal name. An inbox may lack `tree` or `subdirectories`, and the Node.js collector
+// responds "success" and loses the file. A link therefore asks the collector what it supports before it sends a name
+// that is at risk.
 
 // maxLegacyNameBytes is the longest name that the Node.js collector can store. It does not decode
 // percent-escapes, and it appends ".tmp" while it writes.
@@ -31,29 +30,12 @@ func checkName(caps link.Capabilities, o link.Offer) error {
 		return &link.Error{Outcome: link.Refused, Code: link.CodeNoSubdirectories, Detail: "the inbox does not accept files in subdirectories"}
 	case caps.Legacy && (isExtended(name) || len(transfer.LegacyName(name)) > maxLegacyNameBytes):
 		return &link.Error{Outcome: link.Refused, Code: link.CodeLegacyName, Detail: "the Node.js collector cannot store a file under this name"}
-	case !caps.ExtendedNames && isExtended(name):
-		return &link.Error{
-			Outcome: link.Refused,
-			Code:    link.CodeNoExtendedNames,
-			Detail:  "the inbox runs an older version, which rejects direction marks and names of more than 200 bytes",
-		}
-	case !caps.DeepPaths && isDeep(name):
-		return &link.Error{
-			Outcome: link.Refused,
-			Code:    link.CodeNoDeepPaths,
-			Detail:  fmt.Sprintf("the inbox runs an older version, which rejects paths with more than %d directories", spool.BasicDepth),
-		}
 	}
 	return nil
 }
 
-// isExtended reports whether a name is legal but not accepted by every release.
+// isExtended reports whether a name is legal, but not for the Node.js collector.
 func isExtended(name string) bool { return !spool.IsBasicName(name) && spool.CheckPath(name) == nil }
-
-// isDeep reports whether a path is legal, but has too many directories for some releases.
-func isDeep(name string) bool {
-	return spool.Depth(name) > spool.BasicDepth && spool.CheckTreePath(name) == nil
-}
 
 // needsTree reports whether an offer is legal, but only in an inbox with `tree`.
 func needsTree(o link.Offer) bool {

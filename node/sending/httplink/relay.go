@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// identityTTL is how long a collector's list of supported names is cached. A reload or an upgrade
+// identityTTL is how long a collector's list of supported names is cached. A reload
 // can change it.
 const identityTTL = 10 * time.Second
 
@@ -195,8 +195,6 @@ func (l *relayLink) identify(ctx context.Context) (link.Capabilities, error) {
 		l.caps = link.Capabilities{Known: id.Legacy, Legacy: id.Legacy}
 	}
 	l.caps.Accepts = id.Accepts
-	l.caps.ExtendedNames = id.ExtendedNames
-	l.caps.DeepPaths = id.DeepPaths
 	l.identifiedAt = time.Now()
 	return l.caps, nil
 }
@@ -226,25 +224,14 @@ func sendEach(ctx context.Context, offers []link.Offer, send func(context.Contex
 	return results
 }
 
-// sendInOrder is Send for offers with InOrder set. They share a request only if the collector has
-// confirmed that it ends a batch at the first failure. An older collector would publish the files
-// after a failed one, so it gets one file at a time.
+// sendInOrder is Send for offers with InOrder set. The collector ends their batch at the first failure.
 func (l *relayLink) sendInOrder(ctx context.Context, offers []link.Offer) []spool.Result {
-	defer l.learnOrderSupport()
 	caps := l.Capabilities()
 	unsupported := func(o link.Offer) bool { return checkName(caps, o) != nil }
-	if len(offers) > 1 && caps.Batches && l.client.KeepsOrder(l.to) && !slices.ContainsFunc(offers, unsupported) {
+	if len(offers) > 1 && caps.Batches && !slices.ContainsFunc(offers, unsupported) {
 		return l.putBatch(ctx, offers)
 	}
 	return sendEach(ctx, offers, l.sendOne)
-}
-
-// learnOrderSupport withdraws Capabilities.Batches unless the collector keeps the order of a batch.
-func (l *relayLink) learnOrderSupport() {
-	keepsOrder := l.client.KeepsOrder(l.to)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.caps.Batches = l.caps.Batches && keepsOrder
 }
 
 // Send implements link.Link. After the collector has rejected this node's token or reported a pause, Send asks

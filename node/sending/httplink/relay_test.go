@@ -128,7 +128,7 @@ func TestFilesAreDeliveredIntoSubdirectories(t *testing.T) {
 		wantCodes(t, l, names[:1], "")
 		wantCodes(t, l, names[1:], "", "", "")
 		c.wantRequests(t, "RELAY-WHO /", "PUT /2026/12/a%20%25b.json", "POST /")
-		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsSubdirectories, ExtendedNames: true, DeepPaths: true})
+		wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsSubdirectories})
 		for _, name := range names {
 			if content, err := os.ReadFile(filepath.Join(dir, name)); err != nil || sha256.Sum256(content) != *linktest.NewOffer(name, 3).Digest {
 				t.Errorf("%s: got %q, %v", name, content, err)
@@ -143,16 +143,6 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 		relay, _ := relayHandler(t, false)
 		return relay
 	}
-	olderRelease := func(t *testing.T) http.HandlerFunc {
-		relay := current(t)
-		return func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == "RELAY-WHO" {
-				_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
-				return
-			}
-			relay(w, r)
-		}
-	}
 	legacy := func(*testing.T) http.HandlerFunc { return legacyHandler }
 	long, marked := strings.Repeat("注", 80)+".csv", "invoice\u200f.pdf"
 	for kind, tc := range map[string]struct {
@@ -160,7 +150,6 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 		codes   map[string]string // by name
 	}{
 		"without subdirectories": {current, map[string]string{"sub/a": link.CodeNoSubdirectories, ".a": link.CodeNoTree}},
-		"older release":          {olderRelease, map[string]string{long: link.CodeNoExtendedNames, marked: link.CodeNoExtendedNames, "empty/": link.CodeNoTree}},
 		"Node.js": {legacy, map[string]string{
 			"sub/a": link.CodeNoSubdirectories, long: link.CodeLegacyName, marked: link.CodeLegacyName,
 			strings.Repeat("注", 30): link.CodeLegacyName, // 90 bytes, but 270 with escapes
@@ -185,31 +174,6 @@ func TestUnsupportedNamesAreNotSent(t *testing.T) {
 	}
 }
 
-// Version 0.8.0 would reject a deep path permanently.
-func TestDeepPathWaitsForACollectorThatAnnouncesIt(t *testing.T) {
-	t.Parallel()
-	simnet.Test(t, func(t *testing.T) {
-		current, _ := relayHandler(t, true)
-		var isUpgraded atomic.Bool
-		c := newSwitchable(t, func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == "RELAY-WHO" && !isUpgraded.Load() {
-				w.Header().Set("Relay-Subdirectories", "?1")
-				w.Header().Set("Relay-Extended-Names", "?1")
-				_ = httpapi.WriteProblem(w, r, httpapi.ErrMethod)
-				return
-			}
-			current(w, r)
-		})
-		l := newTestPool(t).Open(c.Endpoint)
-		at := func(depth int) string { return strings.Repeat("d/", depth) + "a" }
-		wantCodes(t, l, []string{at(16), at(17), at(64)}, "", link.CodeNoDeepPaths, link.CodeNoDeepPaths)
-		isUpgraded.Store(true)
-		time.Sleep(identityTTL)
-		wantCodes(t, l, []string{at(17), at(64)}, "", "")
-	})
-}
-
-// An older release would ignore the bit, and return a receipt.
 func TestExecutableFileNeedsATreeInbox(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
@@ -267,7 +231,7 @@ func TestNameSurvivesAReplacedCollector(t *testing.T) {
 			wantCapabilities(t, l, link.Capabilities{Known: true, Legacy: true, Accepts: spool.AcceptsFiles})
 			c.set(relay)
 			wantCodes(t, l, []string{"a%41"}, "")
-			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsFiles, ExtendedNames: true, DeepPaths: true})
+			wantCapabilities(t, l, link.Capabilities{Known: true, Batches: true, Accepts: spool.AcceptsFiles})
 			c.wantRequests(t, "RELAY-WHO /", "PUT /a%41", "RELAY-WHO /", "PUT /a%2541")
 		}
 	})

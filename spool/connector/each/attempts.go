@@ -37,8 +37,6 @@ const (
 type Attempts struct {
 	Running map[spool.TrackingID]runningAttempt `json:"running"`
 	Failed  []failedAttempt                     `json:"failed,omitempty"` // the latest that lead to a retry, oldest first
-
-	isReported bool // the runner is recent enough to write the report
 }
 
 type runningAttempt struct {
@@ -58,7 +56,7 @@ type failedAttempt struct {
 	Output string           `json:"output,omitempty"`
 }
 
-// ReadAttempts returns the report of an inbox's runner. It is empty if there is no runner, or one of version 0.11.0.
+// ReadAttempts returns the report of an inbox's runner. It is empty if there is no runner.
 func ReadAttempts(inbox string) (a Attempts, err error) {
 	d, err := DeadLetters{Inbox: inbox}.open()
 	if err != nil {
@@ -73,12 +71,12 @@ func ReadAttempts(inbox string) (a Attempts, err error) {
 		if err != nil {
 			return a, ignoreMissing(err)
 		}
-		report := Attempts{isReported: true}
+		var report Attempts
 		if json.Unmarshal(text, &report) == nil {
 			return report, nil
 		}
 	}
-	return Attempts{isReported: true}, nil
+	return Attempts{}, nil
 }
 
 // Describe sets the attempt and the last failure of a job that has its state.
@@ -88,7 +86,7 @@ func (a Attempts) Describe(id spool.TrackingID, job *spool.Job) {
 			job.Failure = spool.Failure{Code: f.Code, Attempts: f.Number, Cause: f.Cause, Output: f.Output}
 		}
 	}
-	if job.State != spool.ProcessingRunning || !a.isReported {
+	if job.State != spool.ProcessingRunning {
 		return
 	}
 	running, isListed := a.Running[id]

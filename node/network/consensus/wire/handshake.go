@@ -19,8 +19,7 @@ import (
 // The dialler sends its first request without waiting for the reply. A listener that rejects the
 // handshake replies and closes the connection without reading further.
 //
-// After the first generation, the network id has the suffix "@GENERATION". Releases before 0.7.0 take that for another
-// network, and state no generation themselves, so they neither send entries to a newer generation nor accept any.
+// After the first generation, the network id has the suffix "@GENERATION".
 type handshake struct {
 	network, to, from string
 	generation        uint64

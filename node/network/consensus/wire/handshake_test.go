@@ -29,7 +29,7 @@ func TestHandshakeRoundTrips(t *testing.T) {
 func TestHandshakeIsTheSameInEveryVersion(t *testing.T) {
 	got := string(handshake{network: "net", to: "n2", from: "node1"}.encode())
 	if want := "BRraft\x01\x03net\x02n2\x05node1"; got != want {
-		t.Errorf("the handshake is %q, but older nodes expect %q", got, want)
+		t.Errorf("the handshake is %q, but other nodes expect %q", got, want)
 	}
 	got = string(handshake{network: "net", generation: 12, to: "n2", from: "node1"}.encode())
 	if want := "BRraft\x01\x06net@12\x02n2\x05node1"; got != want {

@@ -1,7 +1,6 @@
 package balance
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -12,15 +11,13 @@ const decay = 0.75
 
 // Gauge follows the loads of one worker. The zero value knows nothing.
 type Gauge struct {
-	load        spool.Load
-	statedSlots int       // load.Slots may be a guess
-	at          time.Time // when load was observed; zero if it is outdated
-	stall       time.Duration
-	skipping    time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
-	untaken     int           // see TakeFinished
+	load     spool.Load
+	at       time.Time // when load was observed; zero if it is outdated
+	stall    time.Duration
+	skipping time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
+	untaken  int           // see TakeFinished
 
-	mostRunning int  // stands in for the slots of an `each` of version 0.10.0
-	hasStalled  bool // see Worker.HasStalled
+	hasStalled bool // see Worker.HasStalled
 
 	busySeconds, finished float64 // decaying sums, whose quotient is the pace
 }
@@ -28,8 +25,6 @@ type Gauge struct {
 // Observe records a load, and reports whether it differs from the last one.
 func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	last := g.load
-	g.statedSlots = load.Slots
-	load.Slots = cmp.Or(load.Slots, g.guessSlots(load))
 	elapsed := max(0, now.Sub(g.at))
 	finished := 0
 	if g.IsCurrent() {
@@ -61,19 +56,6 @@ func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
 	return load != last
 }
 
-// guessSlots returns the most attempts that a worker has run at a time since it last left a slot unused. It returns 0
-// for a single attempt, which any kind of consumer may state.
-func (g *Gauge) guessSlots(load spool.Load) int {
-	if g.skipping >= longWait || load.State == spool.ConsumerStopped {
-		g.mostRunning = 0
-	}
-	g.mostRunning = max(g.mostRunning, load.Running)
-	if g.mostRunning <= 1 {
-		return 0
-	}
-	return g.mostRunning
-}
-
 // RecordStall records that the worker has given up a stalled file.
 func (g *Gauge) RecordStall() { g.hasStalled = true }
 
@@ -95,12 +77,8 @@ func (g *Gauge) Expire() {
 	g.skipping = 0
 }
 
-// Load returns the last load as the worker has stated it, without the counts that have expired.
-func (g *Gauge) Load() spool.Load {
-	load := g.load
-	load.Slots = g.statedSlots
-	return load
-}
+// Load returns the last load, without the counts that have expired.
+func (g *Gauge) Load() spool.Load { return g.load }
 
 // IsCurrent reports whether the gauge has a load that has not expired.
 func (g *Gauge) IsCurrent() bool { return !g.at.IsZero() }

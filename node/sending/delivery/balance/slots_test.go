@@ -100,20 +100,6 @@ func TestSlotsThatBeginNoFileAreNotFree(t *testing.T) {
 	}
 }
 
-func TestSlotsOfAnOlderWorkerAreGuessed(t *testing.T) {
-	var g Gauge
-	now := time.Unix(1, 0)
-	slotsAfter := func(d time.Duration, unread, running int) int {
-		now = now.Add(d)
-		g.Observe(spool.Load{Unread: unread, Running: running, State: spool.ConsumerWorking}, now)
-		return g.Worker(time.Minute).Slots
-	}
-	got := []int{slotsAfter(0, 9, 1), slotsAfter(1, 0, 8), slotsAfter(1, 3, 2), slotsAfter(longWait, 3, 2), slotsAfter(1, 3, 2), slotsAfter(1, 0, 0)}
-	if want := []int{0, 8, 8, 2, 2, 2}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
-}
-
 func TestStallIsForgottenWithTheNextFinishedFile(t *testing.T) {
 	var g Gauge
 	now := time.Unix(1, 0)
