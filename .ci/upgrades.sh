@@ -59,21 +59,19 @@ keeps_configuration() {
   [[ $(configuration_state) == "$want" ]] || fail "installing $3 again has changed the configuration"
 }
 
-# upgrades_old_unit UPGRADE gives the running service the settings of 0.5.0 and the group of tester, whose
-# shared memory must survive the upgrade. It needs systemd.
-upgrades_old_unit() {
+# warns_without_mount_table checks the warning of a service whose unit lacks the host's mount table. It needs systemd.
+warns_without_mount_table() {
   local old=/etc/systemd/system/bucket-relay.service.d/old.conf
   ! warns_of_old_unit || fail "the node warns of the current unit"
   mkdir -p "${old%/*}"
-  printf '%s\n' '[Service]' Group=tester RemoveIPC=yes StandardInput=null >$old
+  printf '%s\n' '[Service]' StandardInput=null >$old
   systemctl daemon-reload
   systemctl restart bucket-relay
   eventually "the node warns of the old unit" warns_of_old_unit
-  setpriv --reuid tester --regid tester --clear-groups ipcmk --shmem 1024
   rm $old
-  dpkg --no-triggers -i "$1"
-  [[ $(ipcs --shmems) == *tester* ]] || fail "the upgrade has deleted the shared memory of another program"
-  eventually "the upgraded node is ready" bucket-relay status
+  systemctl daemon-reload
+  systemctl restart bucket-relay
+  eventually "the node is ready" bucket-relay status
 }
 
 warns_of_old_unit() { [[ $(journalctl --identifier bucket-relay) == *'cannot detect that the host unmounts'* ]]; }

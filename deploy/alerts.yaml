@@ -37,9 +37,8 @@ groups:
           summary: The {{ $labels.kind }} {{ $labels.instance }} has the warning {{ $labels.code }}.
           manual: deploy/manual/reference/metrics.md#relaywarning
 
-      # Nodes of version 0.3.0 and older have only relay_queue_oldest_seconds.
       - alert: RelayFilesLate
-        expr: (relay_queue_late_seconds or relay_queue_oldest_seconds) > 900
+        expr: relay_queue_late_seconds > 900
         for: 5m
         labels: { severity: critical }
         annotations:

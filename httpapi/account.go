@@ -1,10 +1,5 @@
 package httpapi
 
-import (
-	"errors"
-	"slices"
-)
-
 // Account says what has become of the entries of an outbox or a copied directory, as of the last scan. Each entry is
 // delivered, to go, failed or left out. A directory is an entry only if it is empty or is not entered.
 type Account struct {
@@ -170,15 +165,4 @@ type Difference struct {
 	// file has a version that is newer than the wait, and does not fail it.
 	Kind string `json:"kind"`
 	Path string `json:"path"`
-}
-
-// checkVerified returns the error of a wait that has asked for a verification. An older node rejects the request's new
-// fields. The state is checked too, so that the result of a plain wait never passes for a verification.
-func checkVerified(state Waited, err error) error {
-	isVerified := func(d WaitedDirectory) bool { return d.Verification != nil }
-	isPlainSuccess := err == nil && state.Outcome() == WaitDelivered && !slices.ContainsFunc(state.Directories, isVerified)
-	if isPlainSuccess || errors.Is(err, ErrBadBody) {
-		return Problemf(ErrNotFound, "the node cannot verify files; that needs version 0.9.0 or later")
-	}
-	return err
 }

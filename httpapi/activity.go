@@ -9,10 +9,9 @@ type Activity struct {
 	StepS   int              `json:"step_s"`  // length of an interval in seconds
 	Samples []ActivitySample `json:"samples"` // oldest first; the last interval may be incomplete
 	Rates   []ActivityRate   `json:"rates"`   // only for routes that carried files in the last minute
-	// Senders divides the rates of the inboxes by sender. Version 0.4.0 and older omit it.
+	// Senders divides the rates of the inboxes by sender.
 	Senders []SenderRate `json:"senders"`
-	// Speed is omitted by version 0.7.0 and older, whose samples have neither OutBytes nor InBytes.
-	Speed *Speed `json:"speed,omitempty"`
+	Speed   *Speed       `json:"speed,omitempty"`
 }
 
 // Speed is the average traffic of the last ten seconds, before compression.

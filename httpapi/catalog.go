@@ -11,7 +11,7 @@ import (
 )
 
 // Catalog resolves the names of collectors and queues that an operator types. A node resolves the names in requests
-// with it, and a command uses it only if the node is too old to do that.
+// with it, and a command uses it only if the node has no table.
 //
 // A collector is named in one of these forms. An id takes precedence over a node's name, whose case is ignored.
 // A node therefore calls [Catalog.CheckContested] first.

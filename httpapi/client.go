@@ -143,8 +143,7 @@ func (c *Client) Addr() string { return c.base }
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // At returns a client whose requests about queues, pauses and dead letters are forwarded to the named member or site.
-// It shares the connections of c. With an empty name, nothing is forwarded. Version 0.8.0 and older reject a forwarded
-// RetryDead or RemoveDead; use RetryDeadAll and RemoveDeadAll.
+// It shares the connections of c. With an empty name, nothing is forwarded.
 func (c *Client) At(node string) *Client {
 	at := *c
 	at.node = node

@@ -69,14 +69,14 @@ func (c *Client) NewInvitingLoginLink(ctx context.Context) (LoginLink, error) {
 	return out, c.call(ctx, http.MethodPost, "/v1/login-links?invite", nil, &out, 0)
 }
 
-// KeyDependents lists the sites and tokens that do not use the member's newest network key. A member of version 0.5.0
-// or earlier returns ErrNotFound.
+// KeyDependents lists the sites and tokens that do not use the member's newest network key. A member without a
+// network key returns ErrNotFound.
 func (c *Client) KeyDependents(ctx context.Context) (KeyDependents, error) {
 	return get[KeyDependents](ctx, c, "/v1/keys/dependents")
 }
 
 // CarrySites approves devices for the newest network key. It returns ErrConflict unless all members have that
-// network key, ErrForbidden unless it has signed the caller's token, and ErrOutdated while a member is too old.
+// network key, and ErrForbidden unless it has signed the caller's token.
 func (c *Client) CarrySites(ctx context.Context, req KeyCarry) (KeyCarried, error) {
 	var out KeyCarried
 	return out, c.call(ctx, http.MethodPost, "/v1/keys/carry", req, &out, 0)

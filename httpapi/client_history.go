@@ -10,12 +10,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// HistoryPage returns up to limit of the node's own records, starting at the cursor "after". A node
-// of version 0.3.0 or older returns ErrNotFound.
+// HistoryPage returns up to limit of the node's own records, starting at the cursor "after".
 func (c *Client) HistoryPage(ctx context.Context, f HistoryFilter, after string, limit int) (HistoryPage, error) {
 	q := f.values()
 	q.Set("after", after)
@@ -24,8 +21,7 @@ func (c *Client) HistoryPage(ctx context.Context, f HistoryFilter, after string,
 }
 
 // History calls visit for each delivery of all nodes, oldest first, and then returns how well each
-// node covers the request. It stops if visit returns an error. A node of version 0.3.0 or older
-// returns ErrNotFound.
+// node covers the request. It stops if visit returns an error.
 func (c *Client) History(ctx context.Context, f HistoryFilter, visit func(Delivery) error) (nodes []HistoryNode, err error) {
 	q := f.values()
 	if len(f.Sites) > 0 {
@@ -72,8 +68,7 @@ func incomplete(err error) error {
 }
 
 // Trace returns the history of the files with the given name, pattern or id, or the latest events if name is
-// empty. The node queries all other nodes unless local is set. A node of version 0.2.0 returns
-// ErrNotFound.
+// empty. The node queries all other nodes unless local is set.
 func (c *Client) Trace(ctx context.Context, name string, local bool) (Trace, error) {
 	return c.Search(ctx, TraceQuery{Name: name, Local: local})
 }
@@ -99,13 +94,5 @@ func (c *Client) Search(ctx context.Context, query TraceQuery) (Trace, error) {
 	if !query.Before.IsZero() {
 		q.Set("before", query.Before.UTC().Format(time.RFC3339Nano))
 	}
-	found, err := get[Trace](ctx, c, "/v1/trace?"+q.Encode())
-	if _, invalid := spool.ParsePattern(query.Name); invalid == nil && spool.HasWildcards(query.Name) {
-		for i, n := range found.Nodes {
-			if !n.Pattern && n.Error == "" {
-				found.Nodes[i].Error = "runs an older version that does not support patterns, and searched only for this exact name"
-			}
-		}
-	}
-	return found, err
+	return get[Trace](ctx, c, "/v1/trace?"+q.Encode())
 }

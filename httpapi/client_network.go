@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -55,17 +54,18 @@ const RemovalWarning = "any unfinished files and dead letters in the node's inbo
 // LeaveWith makes the node leave, and returns a warning for each inbox that keeps unfinished files or dead letters.
 // Without force, it returns ErrConflict if an inbox with the option worker has the only copy of such a file.
 func (c *Client) LeaveWith(ctx context.Context, force bool) (warnings []string, _ error) {
-	resp, err := c.exchange(ctx, clientRequest{method: http.MethodPost, path: "/v1/leave"})
-	if force && errors.Is(err, ErrConflict) { // version 0.9.0 and older reject the parameter
-		resp, err = c.exchange(ctx, clientRequest{method: http.MethodPost, path: "/v1/leave?force"})
+	path := "/v1/leave"
+	if force {
+		path += "?force"
 	}
+	resp, err := c.exchange(ctx, clientRequest{method: http.MethodPost, path: path})
 	if err != nil {
 		return nil, err
 	}
 	return resp.Header.Values(HeaderWarning), nil
 }
 
-// Member returns the member with a name or id. A node of version 0.8.0 or older returns ErrMethod.
+// Member returns the member with a name or id.
 func (c *Client) Member(ctx context.Context, node string) (Member, error) {
 	return get[Member](ctx, c, "/v1/members/"+url.PathEscape(node))
 }
@@ -83,7 +83,7 @@ func (c *Client) Rejoin(ctx context.Context, req RejoinRequest) (Rejoined, error
 	return post[Rejoined](ctx, c, "/v1/rejoin", req)
 }
 
-// RecordBackup reports its latest backup to a member. A node of version 0.6.0 or older returns ErrNotFound.
+// RecordBackup reports its latest backup to a member.
 func (c *Client) RecordBackup(ctx context.Context, b Backup) error {
 	return c.change(ctx, http.MethodPut, "/v1/backup", b)
 }

@@ -17,8 +17,7 @@ func (c *Client) QueuesAt(node string) *Client {
 
 func (c *Client) queuesPath(action string) string { return pathAt("/v1/queues"+action, c.queuesNode) }
 
-// Queues returns the queues of all outboxes of the node. A node of version 0.2.0 returns
-// ErrNotFound.
+// Queues returns the queues of all outboxes of the node.
 func (c *Client) Queues(ctx context.Context) (QueueList, error) {
 	return get[QueueList](ctx, c, c.queuesPath(""))
 }
@@ -67,33 +66,24 @@ func (c *Client) Resume(ctx context.Context, kind, name string) error {
 }
 
 // Wait returns when the files that some directories have now are delivered or left out, or when one has failed. It calls
-// progress about once a second. After an error it returns the last state that it received. A node of version 0.7.0 or
-// older returns ErrNotFound, and so does version 0.8.0 for a verification, and 0.10.0 for processed files.
+// progress about once a second. After an error it returns the last state that it received.
 func (c *Client) Wait(ctx context.Context, w Wait, progress func(Waited)) (Waited, error) {
-	state, err := postAndFollow(ctx, c, "/v1/wait", w, 0, func(state Waited) bool { return state.Done }, progress)
-	if w.Processed {
-		return state, checkProcessed(state, err)
-	}
-	if w.Verify || w.Repair {
-		return state, checkVerified(state, err)
-	}
-	return state, err
+	return postAndFollow(ctx, c, "/v1/wait", w, 0, func(state Waited) bool { return state.Done }, progress)
 }
 
 // Jobs asks the workers of a node for its running jobs, and waits for each at most timeout. node is "" for the client's
-// own node. A node of version 0.11.0 or older returns ErrNotFound.
+// own node.
 func (c *Client) Jobs(ctx context.Context, node string, timeout time.Duration) (JobList, error) {
 	return get[JobList](ctx, c, pathAt("/v1/jobs?timeout="+timeout.String(), node))
 }
 
-// Withdraw cancels jobs, as `queue drop --cancel` does. A node of version 0.10.0 or older returns ErrNotFound.
+// Withdraw cancels jobs, as `queue drop --cancel` does.
 func (c *Client) Withdraw(ctx context.Context, w Withdrawal) (Withdrawn, error) {
 	return post[Withdrawn](ctx, c, c.queuesPath("/withdraw"), w)
 }
 
 // Resend sends archived files again, or counts them. It calls progress, unless that is nil, with each
-// intermediate state. After an error it returns the last state that it received. A node of version
-// 0.3.0 or older returns ErrNotFound.
+// intermediate state. After an error it returns the last state that it received.
 func (c *Client) Resend(ctx context.Context, r Resend, progress func(Resent)) (state Resent, err error) {
 	r.Progress = progress != nil
 	if !r.Progress {

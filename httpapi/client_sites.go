@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 )
 
-// Sites lists the client nodes of the network. A node of an older version returns ErrNotFound.
+// Sites lists the client nodes of the network.
 func (c *Client) Sites(ctx context.Context) (SiteList, error) {
 	return get[SiteList](ctx, c, pathSites)
 }
@@ -28,8 +28,7 @@ func (c *Client) InviteSite(ctx context.Context, r InvitationRequest) (SiteInvit
 	return post[SiteInvitation](ctx, c, "/v1/invitations", r)
 }
 
-// SetSites changes the rights of sites. It returns ErrNotFound if an element of Sites matches no site, and
-// ErrOutdated while a member is too old.
+// SetSites changes the rights of sites. It returns ErrNotFound if an element of Sites matches no site.
 func (c *Client) SetSites(ctx context.Context, change SiteChange) (SitesChanged, error) {
 	var out SitesChanged
 	return out, c.call(ctx, http.MethodPost, pathSites+"/rights", change, &out, 0)
@@ -53,8 +52,7 @@ func (c *Client) ReplaceSite(ctx context.Context, site string, r SiteReplacement
 	return post[ReplacedSite](ctx, c, pathSites+"/"+url.PathEscape(site)+"/replace", r)
 }
 
-// FirstDevice asks whether the calling site has had only the device with this node id. A member of an older version
-// returns ErrNotFound.
+// FirstDevice asks whether the calling site has had only the device with this node id.
 func (c *Client) FirstDevice(ctx context.Context, node string) (FirstDevice, error) {
 	return get[FirstDevice](ctx, c, "/v1/sites/"+url.PathEscape(node)+"/first")
 }
@@ -82,8 +80,7 @@ func (c *Client) ShareSites(ctx context.Context, records []SiteRecord) error {
 	return c.change(ctx, http.MethodPost, pathShareSites, SiteRecords{Sites: records})
 }
 
-// MemberName tests whether the node accepts a site of the given network, and returns the node's name. The name is empty
-// if the node has version 0.5.0 or earlier.
+// MemberName tests whether the node accepts a site of the given network, and returns the node's name.
 func (c *Client) MemberName(ctx context.Context, site, networkID string) (string, error) {
 	resp, err := c.exchange(ctx, clientRequest{method: http.MethodHead, path: Watch{Site: site, Network: networkID}.path()})
 	if err != nil {

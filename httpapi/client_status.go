@@ -2,10 +2,8 @@ package httpapi
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 )
 
 // Status returns the node's identity and state.
@@ -13,15 +11,9 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return get[Status](ctx, c, "/v1/status")
 }
 
-// NodeStatus returns the status of the member or site with a name or id, or of the client's own node for "". It returns
-// ErrOutdated if the client's node is of version 0.8.0 or older, which does not forward the request.
+// NodeStatus returns the status of the member or site with a name or id, or of the client's own node for "".
 func (c *Client) NodeStatus(ctx context.Context, node string) (Status, error) {
-	status, err := get[Status](ctx, c, pathAt("/v1/status", node))
-	isThatNode := node == "" || status.NodeID == node || strings.EqualFold(status.Name, node)
-	if err == nil && !isThatNode {
-		return Status{}, fmt.Errorf("%w: node %s has responded in place of %s", ErrOutdated, status.Name, node)
-	}
-	return status, err
+	return get[Status](ctx, c, pathAt("/v1/status", node))
 }
 
 // Reload makes the node reread its configuration. An invalid configuration changes nothing and
@@ -30,7 +22,7 @@ func (c *Client) Reload(ctx context.Context) (Reloaded, error) {
 	return c.ReloadWith(ctx, ReloadRequest{})
 }
 
-// ReloadWith is like [Client.Reload], with options. A node of version 0.5.0 or earlier ignores them.
+// ReloadWith is like [Client.Reload], with options.
 func (c *Client) ReloadWith(ctx context.Context, req ReloadRequest) (Reloaded, error) {
 	var out Reloaded
 	return out, c.call(ctx, http.MethodPost, "/v1/reload", req, &out, 0)
@@ -41,36 +33,32 @@ func (c *Client) Spools(ctx context.Context) (Spools, error) {
 	return get[Spools](ctx, c, "/v1/spools")
 }
 
-// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes. A node of version
-// 0.2.0 reports only its own spools and leaves Nodes empty.
+// SpoolsOfAll is like Spools, but also returns the spools of all nodes in Nodes.
 func (c *Client) SpoolsOfAll(ctx context.Context) (Spools, error) {
 	return get[Spools](ctx, c, "/v1/spools?all")
 }
 
-// Activity returns the node's traffic in the last hour. An older node returns ErrNotFound.
+// Activity returns the node's traffic in the last hour.
 func (c *Client) Activity(ctx context.Context) (Activity, error) {
 	return get[Activity](ctx, c, "/v1/activity")
 }
 
-// Problems returns the node's list of problems. A node of version 0.6.0 or older returns ErrNotFound.
+// Problems returns the node's list of problems.
 func (c *Client) Problems(ctx context.Context) (ProblemList, error) {
 	return get[ProblemList](ctx, c, "/v1/problems")
 }
 
-// ProblemsOfAll returns the problems of all nodes. It takes a few seconds if a member hangs. A node of version 0.8.0 or
-// older returns only the result of [Client.Problems], with empty Nodes. A site returns ErrClientOnly.
+// ProblemsOfAll returns the problems of all nodes. It takes a few seconds if a member hangs. A site returns ErrClientOnly.
 func (c *Client) ProblemsOfAll(ctx context.Context) (ProblemList, error) {
 	return get[ProblemList](ctx, c, "/v1/problems?all")
 }
 
-// Notified asks a member about the webhook whose URL has the given checksum. Only members may call it. A node of version
-// 0.6.0 or older returns ErrNotFound.
+// Notified asks a member about the webhook whose URL has the given checksum. Only members may call it.
 func (c *Client) Notified(ctx context.Context, webhook string) (Notified, error) {
 	return get[Notified](ctx, c, "/v1/internal/notified?webhook="+url.QueryEscape(webhook))
 }
 
-// SharedSettings returns the checksums of a member's settings. Only members may call it. A node of an
-// older version returns ErrNotFound.
+// SharedSettings returns the checksums of a member's settings. Only members may call it.
 func (c *Client) SharedSettings(ctx context.Context) (SharedSettings, error) {
 	return get[SharedSettings](ctx, c, "/v1/internal/settings")
 }

@@ -22,15 +22,6 @@ type ClusterSpec struct {
 	FailoverAfter string   `json:"failover_after,omitempty"` // in time.ParseDuration format, or "never"
 }
 
-// Portable returns the spec in a form that nodes of every release accept. Version 0.3.0 and earlier
-// do not know "never", so it is sent as the duration that stands for it.
-func (s ClusterSpec) Portable() ClusterSpec {
-	if s.FailoverAfter == fsm.NeverText {
-		s.FailoverAfter = fsm.FailoverNever.String()
-	}
-	return s
-}
-
 // Clusters returns the node's copy of the table. If wait is 0, it returns immediately. Otherwise it
 // returns when the table's index exceeds index or wait has passed. The node caps wait at [MaxWait]
 // and adds up to a sixteenth as jitter.
@@ -65,14 +56,14 @@ func (c *Client) ClusterWithBacklog(ctx context.Context, name string) (ClusterWi
 }
 
 // Collector returns the registered collector that a name selects; see [Catalog]. It returns ErrNotFound if there is
-// none, and ErrInvalid if there are several. A node of version 0.8.0 or older returns ErrMethod.
+// none, and ErrInvalid if there are several.
 func (c *Client) Collector(ctx context.Context, name string) (NamedCollector, error) {
 	return get[NamedCollector](ctx, c, collectorPath(AnyCluster, name))
 }
 
 // SetCluster creates or updates a cluster.
 func (c *Client) SetCluster(ctx context.Context, name string, spec ClusterSpec) error {
-	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec.Portable())
+	return c.change(ctx, http.MethodPut, "/v1/clusters/"+url.PathEscape(name), spec)
 }
 
 // DeleteCluster removes a cluster that has no collectors.

@@ -72,8 +72,7 @@ type Watched struct {
 }
 
 // Watch waits for a change of the table. After a *[Problem], the caller should continue without a
-// tag, because a node of version 0.3.0 or earlier, which does not support tags, may have taken over
-// the address.
+// tag, because the node may accept only that form of the poll.
 func (c *Client) Watch(ctx context.Context, w Watch) (Watched, error) {
 	var change TableChange
 	resp, err := c.sendWatch(ctx, w, &change, true)
@@ -128,7 +127,7 @@ func (w Watch) path() string {
 		if w.Site == "" {
 			return path
 		}
-		query := "site=" + url.QueryEscape(w.Site) // an older node ignores these parameters
+		query := "site=" + url.QueryEscape(w.Site)
 		if w.Network != "" {
 			query += "&network=" + url.QueryEscape(w.Network)
 		}

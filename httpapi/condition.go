@@ -8,13 +8,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// This file converts between spool.Condition and the released JSON shapes, which each declare their
+// This file converts between spool.Condition and the JSON shapes, which each declare their
 // own status, reason, remedy and since fields. Other code calls SetCondition and Condition instead
 // of copying those fields.
 //
 // SetCondition writes the status "ok" for a healthy Condition, and Since in UTC or not at all.
-// Condition returns the fields as they are, so its Status is empty for the response of a node of
-// version 0.2.0, which reports no status.
+// Condition returns the fields as they are.
 
 // The statuses of a node, an outbox, an inbox, a queue and a [Target].
 const (

@@ -16,7 +16,7 @@ type TokenRequest struct {
 	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs Site.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 
-	// The following fields need Site. They have no effect while a member is too old to record the rights of sites.
+	// The following fields need Site.
 
 	// Renew lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.
 	Renew bool `json:"renew,omitempty"`
@@ -63,8 +63,7 @@ const (
 // CertificateRequest is the body of POST /v1/certificate.
 type CertificateRequest struct {
 	Key []byte `json:"key"` // the public half of a client node's key pair
-	// NewKey asks for a token of the newest network key. A site sets it only while its table has an approval, because
-	// members of version 0.5.0 or earlier reject the field.
+	// NewKey asks for a token of the newest network key. A site sets it only while its table has an approval.
 	NewKey bool `json:"new_key,omitempty"`
 }
 
@@ -114,7 +113,7 @@ type DependentSite struct {
 	Key     string `json:"key,omitempty"` // id of the network key; omitted if it is unknown
 	// Recorded is when the responding member first saw this device with its name and token.
 	Recorded time.Time `json:"recorded,omitzero"`
-	// State is current, unapproved, approved, upgrade, unsaved, unnamed, unrecorded or locked-out. The response to
+	// State is current, unapproved, approved, unsaved, unnamed, unrecorded or locked-out. The response to
 	// POST /v1/keys/carry can also have recent and ambiguous.
 	State string `json:"state"`
 }
@@ -124,7 +123,6 @@ const (
 	CarryCurrent    = "current"    // the device has stored a token of the newest network key
 	CarryUnapproved = "unapproved" // no operator has approved the device
 	CarryApproved   = "approved"   // the device fetches its new token at its next contact
-	CarryUpgrade    = "upgrade"    // the device is too old to fetch its new token
 	CarryUnsaved    = "unsaved"    // the device uses its new token, but has not stored it
 	CarryUnnamed    = "unnamed"    // the token names no site
 	CarryUnrecorded = "unrecorded" // the network has no record of the token under this name
@@ -167,7 +165,7 @@ type ApprovalList struct {
 type ReloadRequest struct {
 	// AvoidLockout cancels the reload if it would remove such a network key.
 	AvoidLockout bool `json:"avoid_lockout,omitempty"`
-	// AllowLockout removes such a network key, unless AvoidLockout is set. It is the default of version 0.6.0 and older.
+	// AllowLockout removes such a network key, unless AvoidLockout is set.
 	AllowLockout bool `json:"allow_lockout,omitempty"`
 }
 

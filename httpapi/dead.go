@@ -25,7 +25,7 @@ type DeadList struct {
 	// AtWorkers counts the files of GET /v1/failed, which GET /v1/dead does not list. No filter applies to it.
 	AtWorkers int `json:"at_workers,omitempty"`
 	// Time is when the listing began, by the node's clock. A change that passes it as
-	// [DeadFilter.Before] does not affect later dead letters. Older nodes omit it.
+	// [DeadFilter.Before] does not affect later dead letters.
 	//
 	// The handler sets it.
 	Time time.Time `json:"time,omitzero"`

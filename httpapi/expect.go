@@ -73,8 +73,8 @@ func (o Overdue) Of(sender string) []Expectation { return o[strings.ToLower(send
 type SharedSettings struct {
 	Expect string `json:"expect,omitempty"`
 	Notify string `json:"notify,omitempty"` // too short to identify a webhook's URL
-	// Webhooks is the number of webhooks. Version 0.6.0 and older omit it.
+	// Webhooks is the number of webhooks.
 	Webhooks int `json:"webhooks,omitempty"`
-	// Expectations has each entry of expect as a value of the flag --expect, by name. Version 0.6.0 and older omit it.
+	// Expectations has each entry of expect as a value of the flag --expect, by name.
 	Expectations map[string]string `json:"expectations,omitempty"`
 }

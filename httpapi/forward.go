@@ -12,7 +12,7 @@ import (
 // ID that ensures that a retried change is applied only once.
 const headerForwarded = "Relay-Forwarded"
 
-// headerSite, in a forwarded request, has the site that the client's token names. Older nodes ignore it.
+// headerSite, in a forwarded request, has the site that the client's token names.
 const headerSite = "Relay-Forwarded-Site"
 
 // maxRequestID limits that ID in bytes. Raft log commands have the same limit.

@@ -32,7 +32,7 @@ type Delivery struct {
 	// id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.
 	Sender string `json:"sender,omitempty"`
 	// SenderVerified reports that the sender has authenticated itself, or has made this record itself.
-	// Otherwise Sender is what the sender stated, in a network without a key or at version 0.4.0 or earlier.
+	// Otherwise Sender is what the sender stated, in a network without a key or in a record of version 0.4.0 or earlier.
 	SenderVerified bool   `json:"sender_verified"`
 	Token          string `json:"token,omitempty"` // id of the sender's token, if the collector has made this record
 	// ClaimedHops lists the other nodes that the file has passed according to its sender, first to last.
@@ -137,10 +137,10 @@ type HistoryFilter struct {
 	Match        string    // a [spool.Pattern] for the name, or for the name in the inbox
 	Cluster      string
 	// To selects the receiver: a pattern for the name of a node, a node id, a collector id, or one of these
-	// after CLUSTER@. Only the sites in Sites are then queried. Version 0.4.0 and older reject it.
+	// after CLUSTER@. Only the sites in Sites are then queried.
 	To string
 	// Outcome selects the deliveries with this [Delivery.Outcome], or is [AnyOutcome]. Sites are then queried as
-	// senders, whether or not they collect. Version 0.4.0 and older reject it.
+	// senders, whether or not they collect.
 	Outcome string
 	// Sites has the names or node ids of sites that must be queried, or [AllSites]. It does not apply to a page.
 	Sites []string

@@ -53,7 +53,7 @@ func TestHistoryForScriptsAndForExcel(t *testing.T) {
 	}
 	const columns, cells = ",name,size,sha256,sender,cluster,collector,published_as,id,recorded_by,possible_duplicate", `,"Größe, 東京.csv",5,,shop,c,c1,,,n1,false`
 	if want := "time" + columns + "\n2026-07-01T12:00:00.000001Z" + cells + "\n"; script.String() != want {
-		t.Errorf("got %q, want the bytes of version 0.4.0: %q", script.String(), want)
+		t.Errorf("got %q, want %q", script.String(), want)
 	}
 	if want := "\xef\xbb\xbftime_utc" + columns + ",sender_verified,token,claimed_hops,receiver,outcome,outcome_time_utc,outcome_reason\r\n2026-07-01 12:00:00" + cells + ",true,'12345e10,a b,,failed,2026-07-01 12:00:03,exit code 65\r\n"; excel.String() != want {
 		t.Errorf("got %q, want %q", excel.String(), want)

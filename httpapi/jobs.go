@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"errors"
 	"maps"
 	"net/url"
 	"path"
@@ -44,7 +43,7 @@ type WaitedProcessing struct {
 	// Unreporting names up to 20 inboxes that report no outcomes. Their files count once they are delivered.
 	Unreporting []string  `json:"unreporting,omitempty"`
 	Held        *HeldFile `json:"held,omitempty"` // one such file, while no file finishes
-	// FirstFailure is the first failed attempt that the wait has seen. Version 0.11.0 omits it.
+	// FirstFailure is the first failed attempt that the wait has seen.
 	FirstFailure *FailedAttempt `json:"first_failure,omitempty"`
 }
 
@@ -63,16 +62,6 @@ type HeldFile struct {
 	Inbox  string  `json:"inbox"`  // names the inbox that has processed the file
 	HeldS  float64 `json:"held_s"` // the age of the result in seconds
 	Remedy string  `json:"remedy"`
-}
-
-// checkProcessed is like checkVerified for a wait for processed files.
-func checkProcessed(state Waited, err error) error {
-	isFollowed := func(d WaitedDirectory) bool { return d.Processing != nil }
-	isPlainSuccess := err == nil && state.Outcome() == WaitDelivered && !slices.ContainsFunc(state.Directories, isFollowed)
-	if isPlainSuccess || errors.Is(err, ErrBadBody) {
-		return Problemf(ErrNotFound, "the node cannot wait for processed files; that needs version 0.11.0 or later")
-	}
-	return err
 }
 
 // The time for which a list of running jobs waits for the workers.
@@ -99,10 +88,10 @@ type JobWorker struct {
 	Cluster   string `json:"cluster"`
 	Collector string `json:"collector"`      // the id of the inbox
 	Worker    string `json:"worker"`         // the name of its node, or else that id
-	Host      string `json:"host,omitempty"` // the host name, or the IP address of a worker of version 0.11.0
+	Host      string `json:"host,omitempty"` // the host name, or else the worker's IP address
 }
 
-// RunningJob is a running attempt. A worker of version 0.11.0 reports no attempt, no time and no output.
+// RunningJob is a running attempt.
 type RunningJob struct {
 	Name string `json:"name"`
 	JobWorker
@@ -127,7 +116,7 @@ type Stage struct {
 	Unfinished int  `json:"unfinished,omitempty"`
 	Failed     int  `json:"failed,omitempty"`   // files that are dead letters at their consumers
 	AtLeast    bool `json:"at_least,omitempty"` // the sender has files that it has not counted or routed yet
-	// Held is how many of the unfinished files stay unsent because of a pause or a closed send window. Version 0.11.0 omits it.
+	// Held is how many of the unfinished files stay unsent because of a pause or a closed send window.
 	Held int `json:"held,omitempty"`
 }
 
@@ -168,7 +157,7 @@ type ClusterBacklog struct {
 	Unfinished int `json:"unfinished"` // files that are unsent, wait at an inbox or are running
 	Failed     int `json:"failed"`     // files that are dead letters at their consumers; they are not unfinished
 	// Available counts the unfinished jobs that workers have or can get now. It omits the jobs of silent senders, and those
-	// that wait for the end of a pause or for a send window. Version 0.11.0 omits it.
+	// that wait for the end of a pause or for a send window.
 	Available int `json:"available" required:"false"`
 	// Partial is set if the figure of a sender is missing, incomplete or outdated.
 	Partial bool `json:"partial"`
@@ -179,7 +168,7 @@ type ClusterBacklog struct {
 // ClusterWithBacklog is the response to GET /v1/clusters/{name}.
 type ClusterWithBacklog struct {
 	Cluster
-	// Backlog is omitted for a caller without the scope read, by a site, and by version 0.10.0 and older.
+	// Backlog is omitted for a caller without the scope read, and by a site.
 	Backlog *ClusterBacklog `json:"backlog,omitempty"`
 }
 
@@ -253,7 +242,7 @@ type Withdrawal struct {
 	// to the queued copies of a copied directory.
 	Before time.Time `json:"before,omitzero"`
 	DryRun bool      `json:"dry_run,omitempty"` // count the files without changing them
-	// Running also terminates the running attempts. A node of version 0.11.0 rejects it.
+	// Running also terminates the running attempts.
 	Running bool `json:"running,omitempty"`
 }
 

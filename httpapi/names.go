@@ -116,8 +116,8 @@ func (n CollectorNames) WithSystemsOf(sites []Site) CollectorNames {
 // RunsWindows reports whether the node with the given name is known to run Windows.
 func (n CollectorNames) RunsWindows(node string) bool { return n.windows[node] }
 
-// Host returns the host name of the worker of the command work with the given name, or "". For a worker of version
-// 0.11.0, it returns the IP address.
+// Host returns the host name of the worker of the command work with the given name, or "". If the worker has
+// reported none, it returns the IP address.
 func (n CollectorNames) Host(node string) string { return n.hosts[node] }
 
 // WithNamesOf is like WithFormer for the collectors that a member has named in its queues.

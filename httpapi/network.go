@@ -45,7 +45,7 @@ type Health struct {
 	Warnings         []string     `json:"warnings,omitempty"`
 	// DependentSites has the sites that the loss of one member would cut off, whatever FailureTolerance is.
 	DependentSites []DependentSites `json:"dependent_sites,omitempty"`
-	// Problems is the responding member's list of problems. Version 0.6.0 and older omit it.
+	// Problems is the responding member's list of problems.
 	Problems []ListedProblem `json:"problems,omitzero"`
 }
 

@@ -534,7 +534,7 @@ paths:
           description: The table, limited to the clusters that the token may see
           headers:
             Relay-Index: { $ref: '#/components/headers/Relay-Index' }
-            Relay-Tag: { schema: { type: string }, description: 'A digest of the body, for `POST /v1/watch`. Older nodes and static networks omit it' }
+            Relay-Tag: { schema: { type: string }, description: 'A digest of the body, for `POST /v1/watch`. Static networks omit it' }
           content: { application/json: { schema: { $ref: '#/components/schemas/Clusters' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/watch:
@@ -1403,7 +1403,7 @@ components:
     password: { type: http, scheme: basic, description: 'Any user name, with the token as the password' }
   headers:
     Relay-Index:
-      description: The index of the returned table, or of the first table that includes the change. Older nodes may omit it
+      description: The index of the returned table, or of the first table that includes the change
       schema: { type: integer, format: int64 }
     Relay-Acknowledge: { description: 'Present if the collector has `acknowledge: processed`. The sender can then query the state of the file with the method `RELAY-ASK`, which the Go package `httpapi/transfer` documents', schema: { type: string, example: processed } }
     Relay-Worker: { description: 'The load of a collector with the option `worker`. An outbox can withdraw its unread files from such a collector with `RELAY-ASK`', schema: { type: string, example: 'unread=12, running=1, finished=340, stopped=0, state=working' } }
@@ -1532,7 +1532,7 @@ components:
         step_s: { type: integer, description: 'length of an interval in seconds' }
         samples: { type: array, items: { $ref: '#/components/schemas/ActivitySample' }, description: 'oldest first; the last interval may be incomplete' }
         rates: { type: array, items: { $ref: '#/components/schemas/ActivityRate' }, description: 'only for routes that carried files in the last minute' }
-        senders: { type: array, items: { $ref: '#/components/schemas/SenderRate' }, description: 'Divides the rates of the inboxes by sender. Version 0.4.0 and older omit it.' }
+        senders: { type: array, items: { $ref: '#/components/schemas/SenderRate' }, description: 'Divides the rates of the inboxes by sender.' }
         speed: { $ref: '#/components/schemas/Speed' }
     ActivityRate:
       description: 'The average rate of the last minute, from an outbox to one collector or into an inbox.'
@@ -1629,8 +1629,8 @@ components:
         remedy: { type: string, description: 'what an operator can do' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
-        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok, and by version 0.4.0 and older.' }
+        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes.' }
+        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok.' }
     Backup:
       description: 'Describes the content of a backup that was completely written. It has no secret.'
       type: object
@@ -1653,7 +1653,7 @@ components:
       required: [key]
       properties:
         key: { type: string, format: byte, description: 'the public half of a client node''s key pair' }
-        new_key: { type: boolean, description: 'Asks for a token of the newest network key. A site sets it only while its table has an approval, because members of version 0.5.0 or earlier reject the field.' }
+        new_key: { type: boolean, description: 'Asks for a token of the newest network key. A site sets it only while its table has an approval.' }
     Cluster:
       description: 'One cluster of the table.'
       type: object
@@ -1661,7 +1661,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
-        failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
+        failover_after: { type: string, example: '30s', description: 'Always a duration. The value 167h59m59.999s means never.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
         invites_workers: { type: boolean, description: 'Set if the cluster has an invitation for workers, so that it may be without collectors.' }
@@ -1672,7 +1672,7 @@ components:
       properties:
         unfinished: { type: integer, description: 'files that are unsent, wait at an inbox or are running' }
         failed: { type: integer, description: 'files that are dead letters at their consumers; they are not unfinished' }
-        available: { type: integer, description: 'Counts the unfinished jobs that workers have or can get now. It omits the jobs of silent senders, and those that wait for the end of a pause or for a send window. Version 0.11.0 omits it.' }
+        available: { type: integer, description: 'Counts the unfinished jobs that workers have or can get now. It omits the jobs of silent senders, and those that wait for the end of a pause or for a send window.' }
         partial: { type: boolean, description: 'Set if the figure of a sender is missing, incomplete or outdated.' }
         gaps: { type: array, items: { type: string }, description: 'Names up to 20 of those senders, each with the reason. The texts are for people.' }
     ClusterChange:
@@ -1707,7 +1707,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
-        failover_after: { type: string, example: '30s', description: 'Always a duration, so that older nodes can parse it. The value 167h59m59.999s means never.' }
+        failover_after: { type: string, example: '30s', description: 'Always a duration. The value 167h59m59.999s means never.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
         invites_workers: { type: boolean, description: 'Set if the cluster has an invitation for workers, so that it may be without collectors.' }
@@ -1737,7 +1737,7 @@ components:
         port_start: { type: integer, description: 'The first port to consider. Without it, the network decides.' }
         external: { type: boolean, description: 'Set by a node that is not a member. The collector counts as absent after it misses three heartbeats, which are repeated registrations. With a heartbeat of 24h or none, it counts as absent when its address has not responded for a day.' }
         heartbeat: { type: string, example: '10s', description: 'interval between registrations if `external` is set' }
-        worker: { type: boolean, description: 'Creates the cluster in mode one if it does not exist. It is not stored. Versions up to 0.9.0 reject it.' }
+        worker: { type: boolean, description: 'Creates the cluster in mode one if it does not exist. It is not stored.' }
         token: { type: string, description: 'The id of the caller''s token. A node sets it when it forwards the request.' }
         id: { type: string, description: 'if present, it must match the path' }
         state: { $ref: '#/components/schemas/CollectorState' }
@@ -1829,7 +1829,7 @@ components:
         next: { type: string, description: 'The value to pass as the parameter `after` to get the next page.' }
         total: { type: integer, description: 'Counts all matching dead letters. Only the first page has it, because later pages would have to read everything again.' }
         at_workers: { type: integer, description: 'Counts the files of GET /v1/failed, which GET /v1/dead does not list. No filter applies to it.' }
-        time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters. Older nodes omit it.' }
+        time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later dead letters.' }
     Decision:
       type: object
       properties:
@@ -1847,7 +1847,7 @@ components:
         sha256: { type: string, description: 'omitted if the collector runs bucket-relay for Node.js and reported none' }
         modified: { type: string, format: date-time, description: 'The file''s modification time at its sender, in whole seconds. It is omitted if it is unknown, as in a record of version 0.5.0.' }
         sender: { type: string, description: 'The name of the sending node or site, its id if the name is unknown, or the word "token" and the id of a token without a name. In a network with a key, it is omitted if the sender presented no credentials.' }
-        sender_verified: { type: boolean, description: 'Reports that the sender has authenticated itself, or has made this record itself. Otherwise `sender` is what the sender stated, in a network without a key or at version 0.4.0 or earlier.' }
+        sender_verified: { type: boolean, description: 'Reports that the sender has authenticated itself, or has made this record itself. Otherwise `sender` is what the sender stated, in a network without a key or in a record of version 0.4.0 or earlier.' }
         token: { type: string, description: 'id of the sender''s token, if the collector has made this record' }
         claimed_hops: { type: array, items: { type: string }, description: 'Lists the other nodes that the file has passed according to its sender, first to last.' }
         cluster: { type: string }
@@ -1877,13 +1877,13 @@ components:
         silent: { type: boolean }
         key: { type: string, description: 'id of the network key; omitted if it is unknown' }
         recorded: { type: string, format: date-time, description: 'When the responding member first saw this device with its name and token.' }
-        state: { type: string, description: 'Current, unapproved, approved, upgrade, unsaved, unnamed, unrecorded or locked-out. The response to POST /v1/keys/carry can also have recent and ambiguous.' }
+        state: { type: string, description: 'Current, unapproved, approved, unsaved, unnamed, unrecorded or locked-out. The response to POST /v1/keys/carry can also have recent and ambiguous.' }
     DependentSites:
       description: 'Lists the sites that depend on the same member for the same reason.'
       type: object
       required: [cause, sites]
       properties:
-        cause: { type: string, description: 'too-old, opted-out, no-token, pending or unreachable' }
+        cause: { type: string, description: 'opted-out, no-token, pending or unreachable' }
         depends_on: { type: string, description: 'Names the only member that the site is known to reach. It is omitted if the site reaches several, and in a network of one member.' }
         missing: { type: array, items: { type: string }, description: 'URLs of members that the site has not confirmed' }
         unreachable: { type: array, items: { type: string }, description: 'URLs of running members that the site has and cannot reach' }
@@ -2040,7 +2040,7 @@ components:
         nodes: { type: array, items: { $ref: '#/components/schemas/NodeHealth' }, description: 'sorted by name' }
         warnings: { type: array, items: { type: string } }
         dependent_sites: { type: array, items: { $ref: '#/components/schemas/DependentSites' }, description: 'Has the sites that the loss of one member would cut off, whatever `failure_tolerance` is.' }
-        problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'The responding member''s list of problems. Version 0.6.0 and older omit it.' }
+        problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'The responding member''s list of problems.' }
     HeldFile:
       description: 'A file whose command has succeeded, and whose result has not passed the next stage of a chain.'
       type: object
@@ -2378,8 +2378,8 @@ components:
         since: { type: string, format: date-time }
         until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
         unrouted: { type: boolean, description: 'Set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.' }
-        inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders. Version 0.8.0 and older ignore the field, and never set it.' }
-        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Version 0.8.0 and older have it only in the status.' }
+        inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders.' }
+        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue.' }
     PauseChange:
       description: 'A request to pause or resume. Resuming uses only `kind` and `name`.'
       type: object
@@ -2402,8 +2402,8 @@ components:
         since: { type: string, format: date-time }
         until: { type: string, format: date-time, description: 'when the pause expires; omitted if it lasts until resumed' }
         unrouted: { type: boolean, description: 'Set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.' }
-        inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders. Version 0.8.0 and older ignore the field, and never set it.' }
-        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue. Version 0.8.0 and older have it only in the status.' }
+        inbox: { type: boolean, description: 'Set if the collector was on this node when it was paused. Its inbox then rejects the files of all senders.' }
+        collector_name: { type: string, description: 'Names a paused collector, or the collector of a paused queue.' }
         others: { type: array, items: { $ref: '#/components/schemas/Pause' }, description: 'the further pauses, if the name selects a node with several inboxes' }
         warning: { type: string, description: 'Set if the pause stops no files, because the node neither has the inbox nor sends to it. It has a remedy.' }
     PlainClient:
@@ -2457,7 +2457,7 @@ components:
       required: [problems]
       properties:
         problems: { type: array, items: { $ref: '#/components/schemas/ListedProblem' }, description: 'highest severity first' }
-        nodes: { type: array, items: { $ref: '#/components/schemas/SurveyedNode' }, description: 'Set only with ?all, and is sorted by name. Problems then has the problems of all these nodes, each once. Version 0.8.0 and older ignore ?all, and omit `nodes`.' }
+        nodes: { type: array, items: { $ref: '#/components/schemas/SurveyedNode' }, description: 'Set only with ?all, and is sorted by name. Problems then has the problems of all these nodes, each once.' }
         unfinished: { type: array, items: { $ref: '#/components/schemas/InboxWork' }, description: 'Set only with ?all. It has the inboxes with unfinished files, of `nodes` and of the sites that are in contact.' }
     Queue:
       description: 'Describes the files in one outbox that wait for one collector, or for any collector of a cluster.'
@@ -2471,7 +2471,7 @@ components:
         files: { type: integer }
         at_least: { type: boolean, description: 'counting is in progress, so `files` is a lower bound' }
         oldest_s: { type: number, description: 'age of the oldest file in seconds, 0 when none' }
-        late_s: { type: number, description: 'Like `oldest_s`, but counts only the time in which the file was allowed to go: inside send windows and since the last pause. It is 0 during a pause. A job at a worker counts while that worker does not respond. A member also deducts the time in which the receiving site was off, up to `silent_after`. Version 0.3.0 and older omit it.' }
+        late_s: { type: number, description: 'Like `oldest_s`, but counts only the time in which the file was allowed to go: inside send windows and since the last pause. It is 0 during a pause. A job at a worker counts while that worker does not respond. A member also deducts the time in which the receiving site was off, up to `silent_after`.' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string, description: 'why the status is not ok' }
         remedy: { type: string, description: 'what an operator can do; for the status waiting, only if it persists' }
@@ -2509,7 +2509,7 @@ components:
       properties:
         queues: { type: array, items: { $ref: '#/components/schemas/Queue' } }
         time: { type: string, format: date-time, description: 'When the listing began, by the node''s clock. A change that passes it as `before` does not affect later files.' }
-        selected: { type: boolean, description: 'Reports that the node has applied the parameters `queue` and `spool`. Version 0.8.0 and older ignore them.' }
+        selected: { type: boolean, description: 'Reports that the node has applied the parameters `queue` and `spool`.' }
     QueueSkip:
       description: 'A request to make the first file of an ordered queue a dead letter, so that the later files are sent without it.'
       type: object
@@ -2581,7 +2581,7 @@ components:
       type: object
       properties:
         avoid_lockout: { type: boolean, description: 'Cancels the reload if it would remove such a network key.' }
-        allow_lockout: { type: boolean, description: 'Removes such a network key, unless `avoid_lockout` is set. It is the default of version 0.6.0 and older.' }
+        allow_lockout: { type: boolean, description: 'Removes such a network key, unless `avoid_lockout` is set.' }
     Reloaded:
       description: 'The response to POST /v1/reload. It lists the changed settings by their names in the configuration file. An invalid configuration changes nothing and returns a `Problem` that lists the errors.'
       type: object
@@ -2700,7 +2700,7 @@ components:
         sites: { type: array, items: { $ref: '#/components/schemas/RevokedSite' }, description: 'sorted by name' }
         dry_run: { type: boolean }
     RunningJob:
-      description: 'A running attempt. A worker of version 0.11.0 reports no attempt, no time and no output.'
+      description: 'A running attempt.'
       type: object
       required: [name, spool, cluster, collector, worker]
       properties:
@@ -2709,7 +2709,7 @@ components:
         cluster: { type: string }
         collector: { type: string, description: 'the id of the inbox' }
         worker: { type: string, description: 'the name of its node, or else that id' }
-        host: { type: string, description: 'the host name, or the IP address of a worker of version 0.11.0' }
+        host: { type: string, description: 'the host name, or else the worker''s IP address' }
         attempt: { type: integer, description: 'starts at 1, and includes the attempts at earlier workers' }
         running_s: { type: number }
         last_output: { type: string, description: 'The last line that the command has printed. Only a caller with the scope admin gets it.' }
@@ -2736,14 +2736,14 @@ components:
       properties:
         expect: { type: string }
         notify: { type: string, description: 'too short to identify a webhook''s URL' }
-        webhooks: { type: integer, description: 'The number of webhooks. Version 0.6.0 and older omit it.' }
-        expectations: { type: object, additionalProperties: { type: string }, description: 'Has each entry of expect as a value of the flag --expect, by name. Version 0.6.0 and older omit it.' }
+        webhooks: { type: integer, description: 'The number of webhooks.' }
+        expectations: { type: object, additionalProperties: { type: string }, description: 'Has each entry of expect as a value of the flag --expect, by name.' }
     Site:
       description: 'A client node, as the members know it from its last report. Times are in UTC, by the clock of the responding member.'
       type: object
       required: [name, node_id, last_contact, backlog, dead, status]
       properties:
-        name: { type: string, description: 'Unique among the sites and members. A site that asks for a name in use gets the suffix ~ and its node id. A site of an older version reports no name, and its node id is used.' }
+        name: { type: string, description: 'Unique among the sites and members. A site that asks for a name in use gets the suffix ~ and its node id. The node id stands for a name that the member does not know yet.' }
         node_id: { type: string }
         verified: { type: boolean, description: 'Set if the name comes from the site''s token instead of its configuration.' }
         version: { type: string, description: 'empty if the site has sent no report' }
@@ -2779,13 +2779,13 @@ components:
         collectors: { type: array, items: { type: string }, description: 'ids of the site''s collectors, sorted' }
         rights: { $ref: '#/components/schemas/SiteRights' }
         managed: { type: string, description: 'all, token or off, as in the site''s report' }
-        applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
+        applies_send_options: { type: boolean, description: 'Set by every site that has a token. Version 0.12.0 asks for an upgrade without it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options in `rights`, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
         fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted if the site has not reported them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
-        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of the site''s outboxes for at most 32 clusters. Version 0.10.0 and older omit it.' }
+        stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of the site''s outboxes for at most 32 clusters.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.' }
     SiteAdoption:
       description: 'The body of POST /v1/sites/adopt.'
@@ -2928,7 +2928,7 @@ components:
       type: object
       required: [cause]
       properties:
-        cause: { type: string, description: 'too-old, opted-out, no-token, pending or unreachable' }
+        cause: { type: string, description: 'opted-out, no-token, pending or unreachable' }
         depends_on: { type: string, description: 'Names the only member that the site is known to reach. It is omitted if the site reaches several, and in a network of one member.' }
         missing: { type: array, items: { type: string }, description: 'URLs of members that the site has not confirmed' }
         unreachable: { type: array, items: { type: string }, description: 'URLs of running members that the site has and cannot reach' }
@@ -2952,15 +2952,15 @@ components:
         version: { type: string }
         level: { type: integer, description: 'the highest feature level that the site supports; 0.12.0 omits it' }
         windows: { type: boolean, description: 'the site runs `windows`' }
-        host: { type: string, description: 'The host name of a worker of the command work. Other sites and version 0.11.0 omit it.' }
-        managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
-        applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
+        host: { type: string, description: 'The host name of a worker of the command work. Other sites omit it.' }
+        managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site without a token omits it.' }
+        applies_send_options: { type: boolean, description: 'Set by every site that has a token. Version 0.12.0 asks for an upgrade without it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
-        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site that is too old, or whose options exceed the limits.' }
+        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site whose options exceed the limits.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
-        stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
+        stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart.' }
         unlisted_revocations: { type: array, items: { type: string }, description: 'Has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the current one does not.' }
         reach: { $ref: '#/components/schemas/SiteReach' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
@@ -3003,7 +3003,7 @@ components:
         renews: { type: boolean, description: 'the site gets a new token before its token expires' }
         lifetime: { type: string, example: '8760h0m0s', description: 'The lifetime of each token of a site that renews.' }
         expires: { type: string, format: date-time, description: 'The hard limit of a site that does not renew.' }
-        state: { type: string, description: 'Current if the site''s token has these rights, pending if the site has yet to fetch that token, differs if its token has changes that the network has lost, and upgrade if the site is too old to fetch tokens or to apply its `send_options`. Only the list of sites has it.' }
+        state: { type: string, description: 'Current if the site''s token has these rights, pending if the site has yet to fetch that token, and differs if its token has changes that the network has lost. Only the list of sites has it.' }
     SiteRun:
       description: 'One process of a site, from its start to its stop. Two runs that overlap are two machines with one identity.'
       type: object
@@ -3117,7 +3117,7 @@ components:
         unfinished: { type: integer, description: 'Counts the files that are unsent, wait at an inbox or are running. It excludes failed files, because further workers would not finish them. An inbox that reports no outcomes finishes a file with its receipt.' }
         failed: { type: integer, description: 'files that are dead letters at their consumers' }
         at_least: { type: boolean, description: 'the sender has files that it has not counted or routed yet' }
-        held: { type: integer, description: 'How many of the unfinished files stay unsent because of a pause or a closed send window. Version 0.11.0 omits it.' }
+        held: { type: integer, description: 'How many of the unfinished files stay unsent because of a pause or a closed send window.' }
     Status:
       description: 'The response to GET /v1/status: the node''s identity and state. Fields that do not apply to its kind of network are empty.'
       type: object
@@ -3137,7 +3137,7 @@ components:
         insecure: { type: boolean, description: 'the node listens beyond loopback without a network key' }
         warnings: { type: array, items: { type: string }, description: 'human-readable sentences' }
         structures: { type: object, additionalProperties: { $ref: '#/components/schemas/ConditionDetail' }, description: 'Has the structure of the warnings.' }
-        keys: { type: array, items: { type: string }, description: 'Has the ids of the network keys in effect, newest first. Sites and version 0.6.0 and older omit it.' }
+        keys: { type: array, items: { type: string }, description: 'Has the ids of the network keys in effect, newest first. Sites omit it.' }
         plain_clients: { type: array, items: { $ref: '#/components/schemas/PlainClient' }, description: 'The clients that connected without encryption since the node started, most recent first.' }
         plain_requests: { type: integer, format: int64, description: 'Counts the requests that arrived without encryption. Only a node with a network key reports it.' }
         https: { $ref: '#/components/schemas/Certificate' }
@@ -3155,8 +3155,8 @@ components:
         remedy: { type: string, description: 'what an operator can do' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since: { type: string, format: date-time, description: 'when the status became waiting or stuck, in UTC' }
-        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes. Version 0.5.0 omits it for some problems, and older versions always do.' }
-        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok, and by version 0.4.0 and older.' }
+        reason_code: { type: string, description: 'Identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes.' }
+        source: { type: string, description: 'The kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the status is ok.' }
     Step:
       description: 'One event in a file''s history or, if `now` is set, the file''s current location.'
       type: object
@@ -3207,15 +3207,15 @@ components:
         version: { type: string }
         level: { type: integer, description: 'the highest feature level that the site supports; 0.12.0 omits it' }
         windows: { type: boolean, description: 'the site runs `windows`' }
-        host: { type: string, description: 'The host name of a worker of the command work. Other sites and version 0.11.0 omit it.' }
-        managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site that is too old to fetch tokens omits it.' }
-        applies_send_options: { type: boolean, description: 'Omitted by a site that is too old to take the settings of outboxes from its token.' }
+        host: { type: string, description: 'The host name of a worker of the command work. Other sites omit it.' }
+        managed: { type: string, description: 'Says what the site accepts from the network: all, token (it has no base directory) or off (it has opted out of outboxes and inboxes). A site without a token omits it.' }
+        applies_send_options: { type: boolean, description: 'Set by every site that has a token. Version 0.12.0 asks for an upgrade without it.' }
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
-        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site that is too old, or whose options exceed the limits.' }
+        fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site whose options exceed the limits.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
-        stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart. A site that is too old to follow a new network key omits it.' }
+        stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart.' }
         unlisted_revocations: { type: array, items: { type: string }, description: 'Has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the current one does not.' }
         reach: { $ref: '#/components/schemas/SiteReach' }
         files: { type: integer, description: 'queued or in flight; for the site, only in outboxes' }
@@ -3416,7 +3416,7 @@ components:
         cluster: { type: string }
         collector: { type: string, description: 'the id of the inbox' }
         worker: { type: string, description: 'the name of its node, or else that id' }
-        host: { type: string, description: 'the host name, or the IP address of a worker of version 0.11.0' }
+        host: { type: string, description: 'the host name, or else the worker''s IP address' }
         jobs: { type: integer }
         reason: { type: string, description: 'such as "does not respond within 1.5s"' }
     Unprotected:
@@ -3523,7 +3523,7 @@ components:
         name: { type: string, description: 'a glob pattern such as `*.avi`, in the syntax of Go''s path.Match' }
         before: { type: string, format: date-time, description: 'Limits the change to files that the node has found before that time. The default is now. It does not apply to the queued copies of a copied directory.' }
         dry_run: { type: boolean, description: 'count the files without changing them' }
-        running: { type: boolean, description: 'Also terminates the running attempts. A node of version 0.11.0 rejects it.' }
+        running: { type: boolean, description: 'Also terminates the running attempts.' }
     Withdrawn:
       description: 'The result of a `Withdrawal`, or what it would be in a dry run. In mode `all`, a queued file counts once for each inbox.'
       type: object

@@ -28,9 +28,9 @@ type Pause struct {
 	// Unrouted is set if an adoption has paused the outbox. Its files then stay where they are, and enter no queue.
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Inbox is set if the collector was on this node when it was paused. Its inbox then rejects the files of all
-	// senders. Version 0.8.0 and older ignore the field, and never set it.
+	// senders.
 	Inbox bool `json:"inbox,omitempty"`
-	// CollectorName names a paused collector, or the collector of a paused queue. Version 0.8.0 and older have it only in the status.
+	// CollectorName names a paused collector, or the collector of a paused queue.
 	CollectorName string `json:"collector_name,omitempty"`
 }
 

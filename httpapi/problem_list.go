@@ -22,7 +22,6 @@ const (
 type ProblemList struct {
 	Problems []ListedProblem `json:"problems"` // highest severity first
 	// Nodes is set only with ?all, and is sorted by name. Problems then has the problems of all these nodes, each once.
-	// Version 0.8.0 and older ignore ?all, and omit Nodes.
 	Nodes []SurveyedNode `json:"nodes,omitempty"`
 	// Unfinished is set only with ?all. It has the inboxes with unfinished files, of Nodes and of the sites that are in contact.
 	Unfinished []InboxWork `json:"unfinished,omitempty"`

@@ -43,7 +43,6 @@ type Queue struct {
 	// LateS is like OldestS, but counts only the time in which the file was allowed to go: inside send
 	// windows and since the last pause. It is 0 during a pause. A job at a worker counts while that worker
 	// does not respond. A member also deducts the time in which the receiving site was off, up to `silent_after`.
-	// Version 0.3.0 and older omit it.
 	LateS   *float64        `json:"late_s,omitempty"`
 	Status  string          `json:"status" schema:"Condition"`
 	Reason  string          `json:"reason,omitempty"` // why the status is not ok
@@ -68,7 +67,7 @@ type QueueList struct {
 	//
 	// The handler sets it.
 	Time time.Time `json:"time,omitzero"`
-	// Selected reports that the node has applied the parameters `queue` and `spool`. Version 0.8.0 and older ignore them.
+	// Selected reports that the node has applied the parameters `queue` and `spool`.
 	Selected bool `json:"selected,omitempty"`
 }
 

@@ -23,7 +23,7 @@ type Registration struct {
 	// it counts as absent when its address has not responded for a day.
 	External  bool   `json:"external,omitempty"`
 	Heartbeat string `json:"heartbeat,omitempty" example:"10s"` // interval between registrations if External is set
-	// Worker creates the cluster in mode one if it does not exist. It is not stored. Versions up to 0.9.0 reject it.
+	// Worker creates the cluster in mode one if it does not exist. It is not stored.
 	Worker bool `json:"worker,omitempty"`
 	// Token is the id of the caller's token. A node sets it when it forwards the request.
 	Token string `json:"token,omitempty"`

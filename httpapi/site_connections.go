@@ -70,7 +70,6 @@ func (r *SiteReach) bounded() *SiteReach {
 
 // The values of [SiteRedundancy.Cause].
 const (
-	CauseTooOld      = "too-old"
 	CauseOptedOut    = "opted-out"
 	CauseNoToken     = "no-token"
 	CausePending     = "pending"
@@ -79,7 +78,7 @@ const (
 
 // SiteRedundancy says why a site cannot use all addresses of the members.
 type SiteRedundancy struct {
-	Cause string `json:"cause"` // too-old, opted-out, no-token, pending or unreachable
+	Cause string `json:"cause"` // opted-out, no-token, pending or unreachable
 	// DependsOn names the only member that the site is known to reach. It is omitted if the site reaches several, and
 	// in a network of one member.
 	DependsOn   string   `json:"depends_on,omitempty"`
@@ -89,13 +88,10 @@ type SiteRedundancy struct {
 
 // Note describes the cause and its remedy. It returns "" for the zero value.
 func (r SiteRedundancy) Note() string {
-	note, depends := "", "depends on "
+	var note string
 	switch r.Cause {
 	case "":
 		return ""
-	case CauseTooOld: // such a site does not report its servers
-		note = "too old to learn the members' addresses; upgrade bucket-relay there"
-		depends = "may depend on "
 	case CauseOptedOut:
 		note = "opted out of learning addresses; add " + strings.Join(r.Missing, " or ") + " to network.servers there"
 	case CauseNoToken:
@@ -111,7 +107,7 @@ func (r SiteRedundancy) Note() string {
 		note = r.Cause
 	}
 	if r.DependsOn != "" {
-		return depends + r.DependsOn + " alone: " + note
+		return "depends on " + r.DependsOn + " alone: " + note
 	}
 	return note
 }

@@ -22,7 +22,7 @@ type SiteContact struct {
 	Caller  Caller
 	Address string        // IP address
 	Every   time.Duration // the interval between polls
-	Serial  string        // identifies the site's current report; empty for a site of an older version
+	Serial  string        // identifies the site's current report; empty if the poll names none
 	Report  *SiteReport   // nil if the poll has no report
 	Clock   time.Time     // the site's time; zero unless the site doubts its clock
 }

@@ -42,12 +42,12 @@ type SiteReport struct {
 	Version string `json:"version"`
 	Level   int    `json:"level,omitempty"`   // the highest feature level that the site supports; 0.12.0 omits it
 	Windows bool   `json:"windows,omitempty"` // the site runs Windows
-	// Host is the host name of a worker of the command work. Other sites and version 0.11.0 omit it.
+	// Host is the host name of a worker of the command work. Other sites omit it.
 	Host string `json:"host,omitempty"`
 	// Managed says what the site accepts from the network: all, token (it has no base directory) or off (it has opted
-	// out of outboxes and inboxes). A site that is too old to fetch tokens omits it.
+	// out of outboxes and inboxes). A site without a token omits it.
 	Managed string `json:"managed,omitempty"`
-	// AppliesSendOptions is omitted by a site that is too old to take the settings of outboxes from its token.
+	// AppliesSendOptions is set by every site that has a token. Version 0.12.0 asks for an upgrade without it.
 	AppliesSendOptions bool `json:"applies_send_options,omitempty"`
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
 	Unopened []string `json:"unopened,omitempty"`
@@ -56,24 +56,23 @@ type SiteReport struct {
 	// OwnOptions maps at most 16 clusters to the inbox options that the site's own entry has and its token lacks.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
 	// FixedOptions maps at most 16 scopes, such as collect:work, to the options that the site's own configuration decides,
-	// with their values. It is omitted by a site that is too old, or whose options exceed the limits.
+	// with their values. It is omitted by a site whose options exceed the limits.
 	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`
 	// FallbackExpires is the expiry of the token in the site's token file. It is omitted unless that token outlasts
 	// the site's renewed token.
 	FallbackExpires time.Time `json:"fallback_expires,omitzero"`
-	// StoredKey is the id of the network key whose token the site would use after a restart. A site that is too old to
-	// follow a new network key omits it.
+	// StoredKey is the id of the network key whose token the site would use after a restart.
 	StoredKey string `json:"stored_key,omitempty"`
 	// UnlistedRevocations has at most 32 ids of tokens that an earlier table of the site listed as revoked, and the
 	// current one does not.
 	UnlistedRevocations []string `json:"unlisted_revocations,omitempty"`
-	// Reach is omitted by a site that is too old to learn the addresses of members.
+	// Reach says which addresses of the members the site has, and which of them work.
 	Reach *SiteReach `json:"reach,omitempty"`
 	SiteState
 	// Spools has at most 16 outboxes and inboxes. Those with the worst status come first.
 	Spools []SiteSpool `json:"spools,omitempty"`
 	Sends  []SiteQueue `json:"sends,omitempty"` // at most 32
-	// Jobs has the site's jobs for at most 32 clusters. Version 0.10.0 and older omit it.
+	// Jobs has the site's jobs for at most 32 clusters.
 	Jobs SiteStages `json:"jobs,omitzero"`
 }
 
@@ -294,7 +293,7 @@ const (
 	maxSiteBytes   = 1 << 56 // sums of sizes do not overflow
 )
 
-// SiteAccount is the part of a [SiteSpool] that only an outbox has. Version 0.7.0 and older omit it.
+// SiteAccount is the part of a [SiteSpool] that only an outbox has.
 type SiteAccount struct {
 	Path    string   `json:"path,omitempty"`    // of the outbox, or of the directory that is copied into it
 	Copied  bool     `json:"copied,omitempty"`  // the files stay in that directory

@@ -27,8 +27,7 @@ type SiteRights struct {
 	// Expires is the hard limit of a site that does not renew.
 	Expires time.Time `json:"expires,omitzero"`
 	// State is current if the site's token has these rights, pending if the site has yet to fetch that token,
-	// differs if its token has changes that the network has lost, and upgrade if the site is too old to fetch
-	// tokens or to apply its SendOptions. Only the list of sites has it.
+	// and differs if its token has changes that the network has lost. Only the list of sites has it.
 	State string `json:"state,omitempty"`
 }
 
@@ -37,10 +36,9 @@ const (
 	RightsCurrent = "current"
 	RightsPending = "pending"
 	RightsDiffers = "differs"
-	RightsUpgrade = "upgrade"
 )
 
-// The values of SiteReport.Managed and Site.Managed. A site that is too old to fetch tokens reports none.
+// The values of SiteReport.Managed and Site.Managed. A site without a token reports none.
 const (
 	ManagedAll   = "all"   // the site fetches tokens, and opens outboxes and inboxes for its rights
 	ManagedToken = "token" // the site fetches tokens, but has no base directory
@@ -123,11 +121,10 @@ type GrantList struct {
 	Grants []fsm.Grant `json:"grants"` // sorted by token id
 }
 
-// The steps that a site needs before it follows the centre.
+// The notes for a site that does not follow the centre yet.
 const (
-	NoteUpgrade         = "too old for renewed tokens, new rights and inbox options; upgrade bucket-relay there"
-	NoteUpgradeOutboxes = "too old for the options of its outboxes, and sends without them; upgrade bucket-relay there"
-	NoteBaseDir         = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
+	NoteNoReport = "has not sent a report yet; that happens at the next contact"
+	NoteBaseDir  = "cannot open directories for new clusters; add 'managed: { base_dir: /srv/relay }' to the configuration there, give the node's user out/ and in/ in that directory, and reload"
 )
 
 // NoteOptedOut is the note for a site that has opted out of its management.
@@ -146,9 +143,7 @@ func (s Site) RightsState() (word, note string) {
 	case s.WorkerOf != "": // its rights never change
 		return "current", ""
 	case s.Managed == "":
-		return "upgrade", NoteUpgrade
-	case s.Rights != nil && s.Rights.State == RightsUpgrade:
-		return RightsUpgrade, NoteUpgradeOutboxes
+		return RightsPending, NoteNoReport
 	case s.Rights != nil && s.Rights.State == RightsDiffers:
 		return RightsDiffers, "has changes of its rights that the network has lost; " + message.Run("sites adopt").Mention().String() + " lists them"
 	case s.Rights != nil && s.Rights.State == RightsPending:

@@ -24,7 +24,7 @@ type SiteList struct {
 // of the responding member.
 type Site struct {
 	// Name is unique among the sites and members. A site that asks for a name in use gets the suffix ~
-	// and its node id. A site of an older version reports no name, and its node id is used.
+	// and its node id. The node id stands for a name that the member does not know yet.
 	Name   string `json:"name"`
 	NodeID string `json:"node_id"`
 	// Verified is set if the name comes from the site's token instead of its configuration.
@@ -86,11 +86,11 @@ type Site struct {
 	TokenExpires *time.Time `json:"token_expires,omitempty"`
 	Revoked      bool       `json:"revoked,omitempty"`    // the token is revoked
 	Collectors   []string   `json:"collectors,omitempty"` // ids of the site's collectors, sorted
-	// Rights is omitted if the site's token has no name. For a token from an older version, a member outside raft
+	// Rights is omitted if the site's token has no name. For a token that an earlier release has issued, a member outside raft
 	// also omits it until the rights are changed.
 	Rights  *SiteRights `json:"rights,omitempty"`
 	Managed string      `json:"managed,omitempty"` // all, token or off, as in the site's report
-	// AppliesSendOptions is omitted by a site that is too old to take the settings of outboxes from its token.
+	// AppliesSendOptions is set by every site that has a token. Version 0.12.0 asks for an upgrade without it.
 	AppliesSendOptions bool `json:"applies_send_options,omitempty"`
 	// Unopened has at most 16 scopes of the site's token, such as send:sales, that have no outbox or inbox.
 	Unopened []string `json:"unopened,omitempty"`
@@ -103,7 +103,7 @@ type Site struct {
 	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`
 	// Sends has the clusters that the site's outboxes have queues for, sorted by name.
 	Sends []SiteQueue `json:"sends,omitempty"`
-	// Stages has the jobs of the site's outboxes for at most 32 clusters. Version 0.10.0 and older omit it.
+	// Stages has the jobs of the site's outboxes for at most 32 clusters.
 	Stages []Stage `json:"stages,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.
 	Spools []Spool `json:"spools,omitempty"`
@@ -136,9 +136,8 @@ func (s Site) IsLockedOut() bool {
 }
 
 // NeedsNewToken reports whether the site's token has expired or expires within TokenWarning, and does not renew itself.
-// A site that is too old to fetch tokens (RightsUpgrade without Managed) cannot renew, whatever its rights say.
 func (s Site) NeedsNewToken(now time.Time) bool {
-	renews := s.Rights != nil && s.Rights.Renews && (s.Rights.State != RightsUpgrade || s.Managed != "")
+	renews := s.Rights != nil && s.Rights.Renews
 	return s.TokenExpires != nil && !renews && s.TokenExpires.Sub(now) < TokenWarning
 }
 

@@ -60,7 +60,7 @@ type Spool struct {
 	Copy     *Copy     `json:"copy,omitempty"`     // outbox: the directory that is copied into it
 	Disk     *Disk     `json:"disk,omitempty"`
 
-	// The worst condition in the spool. Older nodes omit these fields.
+	// The worst condition in the spool.
 
 	Status string          `json:"status,omitempty" schema:"Condition"`
 	Reason string          `json:"reason,omitempty"` // why the status is not ok
@@ -338,7 +338,7 @@ func BacklogOf(spools []Spool, queues []Queue) (b Backlog) {
 		}
 	}
 	for _, q := range queues {
-		lateS := q.OldestS // an older node reports nothing else
+		lateS := q.OldestS
 		if q.LateS != nil {
 			lateS = *q.LateS
 		}

@@ -62,8 +62,7 @@ func (s *Status) Warn(warning message.Text) {
 	s.Warnings = append(s.Warnings, s.Structures.Add(warning))
 }
 
-// Standing is the worst condition among a node's spools and its network membership. Older nodes
-// omit its fields.
+// Standing is the worst condition among a node's spools and its network membership.
 type Standing struct {
 	Status string          `json:"status,omitempty" schema:"Condition"`
 	Why    string          `json:"why,omitempty"`    // why the status is not ok
@@ -71,10 +70,9 @@ type Standing struct {
 	Detail *message.Detail `json:"detail,omitempty"`
 	Since  *time.Time      `json:"since,omitempty"` // when the status became waiting or stuck, in UTC
 	// Code identifies the kind of problem, such as paused, stranded or dead-letters. The manual lists all codes.
-	// Version 0.5.0 omits it for some problems, and older versions always do.
 	Code spool.Code `json:"reason_code,omitempty"`
 	// Source is the kind of part that has the problem: node, outbox, inbox, queue, expect or fleet. It is omitted if the
-	// status is ok, and by version 0.4.0 and older.
+	// status is ok.
 	Source string `json:"source,omitempty"`
 }
 
@@ -128,7 +126,7 @@ type Disk struct {
 
 // Doors describes how clients connect to a node that has a network key.
 type Doors struct {
-	// Keys has the ids of the network keys in effect, newest first. Sites and version 0.6.0 and older omit it.
+	// Keys has the ids of the network keys in effect, newest first. Sites omit it.
 	Keys []string `json:"keys,omitempty"`
 	// PlainClients are the clients that connected without encryption since the node started, most
 	// recent first.

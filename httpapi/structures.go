@@ -6,8 +6,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// Structures maps sentences of a response to their structure, if they have names or commands. Version 0.6.0 and older
-// omit it.
+// Structures maps sentences of a response to their structure, if they have names or commands.
 type Structures map[string]message.Detail
 
 // Renderer renders the sentences of one node for the operator of this node.

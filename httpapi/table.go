@@ -36,7 +36,7 @@ type Cluster struct {
 	Mode fsm.Mode `json:"mode"`
 	// Key is a regular expression for the file name, in mode key. Its first group is the routing key.
 	Key string `json:"key,omitempty"`
-	// FailoverAfter is always a duration, so that older nodes can parse it. The value 167h59m59.999s
+	// FailoverAfter is always a duration. The value 167h59m59.999s
 	// means never.
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"`
 	Collectors    []ClusterCollector `json:"collectors"` // sorted by id, never null
@@ -292,7 +292,7 @@ var hostForm = sync.OnceValue(func() *regexp.Regexp { // compiled on first use, 
 })
 
 // isHost reports whether s could be an IP address or a host name. It is less strict than CheckHost,
-// because one address that an older node accepted would otherwise invalidate the whole table.
+// because one address that an earlier release has stored would otherwise invalidate the whole table.
 func isHost(s string) bool { return hostForm().MatchString(s) }
 
 // FindCollector returns the collector with the given id, and the name of its cluster.

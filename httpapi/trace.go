@@ -159,7 +159,7 @@ type TraceQuery struct {
 	Name  string // a file's name, pattern or id; empty for the latest events of all files
 	Local bool   // query no other node
 	Site  string // the name or node id of a site that a member must query although no event mentions it
-	// Before continues a search that was incomplete; see [Trace.ContinueBefore]. Version 0.4.0 ignores it.
+	// Before continues a search that was incomplete; see [Trace.ContinueBefore].
 	Before time.Time
 }
 

@@ -74,7 +74,6 @@ func TestWireForm(t *testing.T) {
 			`{"ok":true,"has_state":true,"network_id":"net","expect":3,"members":["id1"],"reason":"why"}`},
 		{Registration{Node: "id1", Address: "n1.example", Port: 7, SkipPorts: []int{10100}, PortStart: 10100, External: true, Heartbeat: "10s"},
 			`{"node":"id1","address":"n1.example","port":7,"skip_ports":[10100],"port_start":10100,"external":true,"heartbeat":"10s"}`},
-		{ClusterSpec{FailoverAfter: "never"}.Portable(), `{"failover_after":"167h59m59.999s"}`},
 		{NewClusters(fsm.Table{Index: 7, Clusters: map[fsm.ClusterName]fsm.Cluster{
 			"cluster1": {Collectors: []fsm.Collector{{ID: "c1", Address: "127.0.0.1", Port: 10100}}},
 			"keyed":    {Mode: fsm.ModeKey, Key: regexp.MustCompile(`^(\d+)-`), FailoverAfter: 30 * time.Second},

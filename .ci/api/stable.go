@@ -48,7 +48,7 @@ var promises = []promise{
 			"DefaultPort", "AllSites", "AnyOutcome", "CodeNoProblem",
 			"Expect*", "Kind*", "Managed*", "Outcome*", "Pause*", "Rights*", "Role*", "Source*", "Status*", "Step*", "Target*",
 		},
-		removed: []string{"(*Client).OriginalClusters"},
+		removed: []string{"(*Client).OriginalClusters", "ClusterSpec.Portable", "RightsUpgrade"},
 	},
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// The exit code stays 0, as in the released versions.
+// The exit code stays 0.
 func TestCheckIsNotValidWithAnUnusableDirectory(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "relay.yaml")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -83,7 +82,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 	got.checkStderr(t, "--name")
 }
 
-// Programs rely on the fields of version 0.2.0: the ids, "failed" and "more".
+// Programs rely on these fields: the ids, "failed" and "more".
 func TestDeadJSONNamesEveryFile(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"POST /v1/dead/retry":  {`{"files":2,"ids":["a","b"],"failed":1,"errors":{"c":"gone (not-found)"},"more":true}`, `{"files":0}`},
@@ -99,36 +98,6 @@ func TestDeadJSONNamesEveryFile(t *testing.T) {
 	got.check(t, 0, "{", `  "cut": true,`, `  "failed": {},`, `  "failures": 0,`, `  "files": 300000,`, `  "more": false,`,
 		`  "removed": [`, `    "a"`, `  ]`, `}`)
 	got.checkStderr(t, "the list of ids is truncated")
-}
-
-// A node of version 0.2.0 supports no filters and changes one file per request.
-func TestDeadWithAnOlderNode(t *testing.T) {
-	file := func(id, code string) string {
-		return fmt.Sprintf(`{"id":%q,"spool":"o1","name":"%s.txt","code":%q,"reason":"why","at":"2026-07-01T12:00:00Z"}`, id, id, code)
-	}
-	f := newFakeNode(t, map[string][]string{
-		"GET /v1/dead":          {`{"dead":[` + file("a", "too-large") + "," + file("b", "bad-name") + `],"more":true}`},
-		"POST /v1/dead/retry":   {"405 method"},
-		"POST /v1/dead/remove":  {"405 method"},
-		"POST /v1/dead/b/retry": {""}, "DELETE /v1/dead/a": {""}, "DELETE /v1/dead/b": {"404 not-found"},
-	})
-	got := f.runAt(t, "dead", "ls", "--code", "bad-name", "--json")
-	if got.code != 0 || strings.Contains(got.out, "a.txt") || !strings.Contains(got.out, "b.txt") || !strings.Contains(got.out, `"more": true`) {
-		t.Errorf("%+v", got)
-	}
-	got = f.runAt(t, "dead", "ls", "--code", "full")
-	got.check(t, 0, "")
-	got.checkStderr(t, "more dead letters than the node can list")
-	got = f.runAt(t, "dead", "retry", "--all", "--name", "b*")
-	got.check(t, 0, "1 file retried")
-	got.checkStderr(t, "run the command again")
-	got = f.runAt(t, "dead", "rm", "a", "b", "--yes")
-	got.check(t, 1, "1 file removed permanently")
-	got.checkStderr(t, "b: the reason (not-found)")
-	got = f.runAt(t, "dead", "retry", "--all", "--name", "b*", "--json")
-	if got.code != 0 || !strings.Contains(got.out, "\"retried\": [\n    \"b\"\n  ]") || !strings.Contains(got.out, `"more": true`) {
-		t.Errorf("%+v", got)
-	}
 }
 
 // A file that two collectors rejected has two dead letters with one id.

@@ -32,22 +32,3 @@ func TestFailedFilesShowTheLastLinesAsText(t *testing.T) {
 		t.Errorf("--wide prints\n%s", wide.out)
 	}
 }
-
-func TestWorkersFlagAtAnOlderNode(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{"GET /v1/failed": {"404 not-found"}, "POST /v1/failed/retry": {"404 not-found"}})
-	for _, args := range [][]string{{"dead", "ls", "--workers"}, {"dead", "retry", "--workers", "--all"}} {
-		got := f.runAt(t, args...)
-		got.check(t, 1)
-		got.checkStderr(t, "--workers needs a node of version 0.11.0")
-	}
-}
-
-func TestWaitForProcessedFilesAtAnOlderNode(t *testing.T) {
-	for _, response := range []string{"400 bad-body", `{"done":true,"directories":[{"name":"o","path":"/o","outcome":"delivered"}]}`} {
-		f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{"spools":[]}`}, "POST /v1/wait": {response}})
-		got := f.runAt(t, "wait", "--processed")
-		if got.code != 1 || !strings.Contains(got.err, "too old") {
-			t.Errorf("%s: got %+v", response, got)
-		}
-	}
-}

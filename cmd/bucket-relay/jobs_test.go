@@ -53,12 +53,3 @@ func TestStatusShowsTheFirstJobsOfEachDirectory(t *testing.T) {
 		}
 	}
 }
-
-func TestRunningJobsAtAnOlderNode(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{"GET /v1/jobs": {"404 not-found"}, "POST /v1/queues/withdraw": {"400 bad-body"}})
-	for _, args := range [][]string{{"jobs"}, {"queue", "drop", "videos", "--cancel", "--running", "--yes"}} {
-		got := f.runAt(t, args...)
-		got.check(t, 1)
-		got.checkStderr(t, "needs a node of version 0.12.0")
-	}
-}

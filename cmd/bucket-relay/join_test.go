@@ -211,18 +211,6 @@ func TestSitesAreSpreadOverTheMembers(t *testing.T) {
 	}
 }
 
-func TestInviteExplainsAnOlderMember(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{
-		"GET /v1/status":   {`{"name":"n1","role":"leader","network_id":"x"}`},
-		"GET /v1/members":  {`{"members":[{"name":"n1","http":"n1:10088","raft":"n1:10089","state":"alive"}]}`},
-		"GET /v1/clusters": {`{"index":1}`},
-		"POST /v1/tokens":  {"400 bad-body"},
-	})
-	got := f.runAt(t, "invite", "truck-17", "--send", "trackign")
-	got.check(t, 1)
-	got.checkStderr(t, "the cluster trackign does not exist yet", "upgrade the members first")
-}
-
 func TestInvitationInAnArgumentIsNeverPrinted(t *testing.T) {
 	text := setup.Invitation{Name: "shop", Token: strings.Repeat("secret", 20)}.Text()
 	for _, args := range [][]string{

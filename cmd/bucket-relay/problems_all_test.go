@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -57,17 +56,5 @@ func TestCheckOfAllNodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			newFakeNode(t, map[string][]string{"GET /v1/problems": {c.list}}).runAt(t, "status", "--check", "--all").check(t, c.code, c.want...)
 		})
-	}
-}
-
-func TestOlderNodeDoesNotAnswerForAllNodes(t *testing.T) {
-	for _, list := range []string{`{"problems":[]}`, "404 not-found"} {
-		f := newFakeNode(t, map[string][]string{"GET /v1/health": {goodHealth}, "GET /v1/problems": {list}})
-		if got := f.runAt(t, "status", "--check", "--all"); got.code != 3 || !strings.Contains(got.out, "older version") {
-			t.Errorf("%s: status: got %+v", list, got)
-		}
-		if got := f.runAt(t, "health"); got.code != 0 || !strings.Contains(got.err, "other nodes are not shown") {
-			t.Errorf("%s: health: got %+v", list, got)
-		}
 	}
 }

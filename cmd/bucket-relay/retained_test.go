@@ -17,7 +17,7 @@ func TestCommandsShowRetainedFiles(t *testing.T) {
 			"targets":[{"collector":"k1","state":"ok","unprotected":"same machine",` + detail + `}]},
 			{"name":"k1","kind":"inbox","status":"ok","inbox":{"acknowledge":"processed","unprotected":{"files":3,"senders":["a","b"]}}}]}`},
 		"GET /v1/queues": {`{"queues":[{"spool":"o1","queue":"c@k1","status":"ok",` + detail + `}]}`},
-		"GET /v1/sites":  {`{"sites":[{"name":"shop-1","version":"0.5.0","status":"ok",` + total + `}]}`},
+		"GET /v1/sites":  {`{"sites":[{"name":"shop-1","version":"0.13.0","status":"ok",` + total + `}]}`},
 	})
 	for command, fragments := range map[string][]string{
 		"spools": {line + ` (a\n.json: exit code 65)`, "remedy: dead ls", "unprotected: same machine", "acknowledges processed files",

@@ -51,23 +51,6 @@ func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 	}
 }
 
-// A node of version 0.2.0 reports no status for an outbox, so the command derives one from the
-// outbox's targets.
-func TestOutboxStatusIsDerivedForOlderNodes(t *testing.T) {
-	for holds, want := range map[string]string{
-		`"targets":[{"collector":"a","status":"waiting"}]`:                                                          "ok",
-		`"targets":[{"collector":"a","status":"ok","queued":1},{"collector":"b","status":"waiting","queued":1}]`:    "waiting",
-		`"targets":[{"collector":"a","status":"stuck","queued":1},{"collector":"b","status":"waiting","queued":1}]`: "stuck",
-		`"rejected":[{"reason":"bad name","files":1}]`:                                                              "stuck",
-		`"state":"the disk is gone","targets":[{"collector":"a","status":"stuck","queued":1}]`:                      "the disk is gone",
-	} {
-		f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{"spools":[{"name":"o1","kind":"outbox","queued":1,` + holds + `}]}`}})
-		if got := f.runAt(t, "spools"); got.code != 0 || !regexp.MustCompile("(?m)^outbox o1 .* - +"+want+"$").MatchString(got.out) {
-			t.Errorf("%s: want %s, got\n%s", holds, want, got.out)
-		}
-	}
-}
-
 func TestSpoolsOfAllNodes(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {
 		`{"spools":[],"nodes":[{"name":"n1","spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75}]},{"name":"n2","spools":[],"error":"gone"},{"name":"n3","spools":[]}]}`,

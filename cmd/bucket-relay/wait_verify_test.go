@@ -5,24 +5,12 @@ import (
 	"testing"
 )
 
-func TestVerifyFailsAtAnOlderNode(t *testing.T) {
-	for _, response := range []string{"400 bad-body", `{"done":true,"directories":[{"copied":true,"outcome":"delivered"}]}`} {
-		for _, flag := range []string{"--verify", "--repair"} {
-			got := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{}`}, "POST /v1/wait": {response}}).runAt(t, "wait", flag, "--json")
-			got.checkStderr(t, "too old")
-			if got.code != 1 || !strings.Contains(got.out, `"ok": false`) {
-				t.Errorf("got %+v", got)
-			}
-		}
-	}
-}
-
 func TestVerifyPrintsEachInbox(t *testing.T) {
 	const state = `{"done":true,"directories":[{"path":"/out","outcome":"delivered"},
 		{"path":"/srv/A","copied":true,"outcome":"failed","verification":{"stage":"done","inboxes":[
 		{"queue":"files@1","node":"b","files":1271,"identical":1009,"replaces":true,"different":{"missing":261,"differs":1},
 		 "differences":[{"kind":"differs","path":"a\u001b"},{"kind":"missing","path":"b"}]},
-		{"queue":"files@2","node":"c","files":1271,"error":"it is too old"},{"queue":"pool@","error":"it is shared"}]}}]}`
+		{"queue":"files@2","node":"c","files":1271,"error":"it is numbered"},{"queue":"pool@","error":"it is shared"}]}}]}`
 	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{}`}, "POST /v1/wait": {strings.ReplaceAll(state, "\n", "")}})
 	f.runAt(t, "wait", "--verify").check(t, 1,
 		"/out: 0 files to go; 0 delivered since the outbox was opened",
@@ -32,6 +20,6 @@ func TestVerifyPrintsEachInbox(t *testing.T) {
 		`  differs: a\x1b`,
 		"  and 260 more",
 		"  note: if other senders use this inbox, a missing file may be there as another sender's file, which --repair would replace",
-		"/srv/A: not verified on c: it is too old",
+		"/srv/A: not verified on c: it is numbered",
 		"/srv/A: not verified in the cluster pool: it is shared")
 }

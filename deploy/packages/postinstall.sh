@@ -2,21 +2,6 @@
 # Runs after an installation or an upgrade.
 set -e
 
-# Units up to 0.5.0 had RemoveIPC=yes. Even after a reload, systemd deletes the shared memory of their account when
-# its last unit stops, which can crash a database. A unit without a process postpones that until the next boot.
-keep_shared_memory() {
-  for pid in $(systemctl show -p MainPID --value bucket-relay 'bucket-relay-each@*' 'bucket-relay-fetch@*'); do
-    [ "$(readlink "/proc/$pid/fd/0")" = /dev/null ] || continue # later units have another standard input
-    uid=$(awk '/^Uid:/ { print $2 }' "/proc/$pid/status")
-    gid=$(awk '/^Gid:/ { print $2 }' "/proc/$pid/status")
-    [ "$uid:$gid" != "$(id -u bucket-relay):$(id -g bucket-relay)" ] || continue
-    unit=keep-shared-memory-$uid-$gid
-    systemctl is-active --quiet "$unit" ||
-      systemd-run --quiet --unit "$unit" --description 'Keep shared memory after an upgrade of Bucket-Relay' \
-        --uid "$uid" --gid "$gid" --remain-after-exit -p Type=oneshot -p DefaultDependencies=no -p IgnoreOnIsolate=yes true || return
-  done
-}
-
 if command -v systemd-sysusers >/dev/null; then
   systemd-sysusers bucket-relay.conf
 elif ! getent passwd bucket-relay >/dev/null; then
@@ -28,7 +13,6 @@ if [ "$1" = configure ] && [ -z "$2" ] && [ ! -e $config ] && [ ! -L $config ]; 
   install -m 0644 /usr/share/bucket-relay/relay.yaml $config
 fi
 if [ -d /run/systemd/system ]; then
-  keep_shared_memory || echo "the restart may delete the shared memory of the service's account: check its other programs" >&2
   systemctl daemon-reload || true
   # A new installation is not configured yet, so only a running service is restarted.
   systemctl try-restart bucket-relay || echo "bucket-relay was not restarted: see 'systemctl status bucket-relay'" >&2

@@ -15,8 +15,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// translation rewrites one argument of a request from a form that the commands accept to the form that handlers and
-// older nodes accept. It leaves a value that it does not recognize for the handler to reject.
+// translation rewrites one argument of a request from a form that the commands accept to the form that handlers
+// accept. It leaves a value that it does not recognize for the handler to reject.
 type translation func(*arguments) error
 
 // translations lists the arguments that are names, times or durations, by [Route.Pattern]. An outbox, a node or a site
@@ -66,7 +66,7 @@ type arguments struct {
 }
 
 // translate wraps a handler so that it gets the translated request. It runs before a request is proxied, so the other
-// node may be older, and need not know the names.
+// node need not know the names.
 func translate(serve Handler, steps []translation) Handler {
 	return func(w http.ResponseWriter, r *Request) error {
 		a, err := readArguments(r)
@@ -279,8 +279,8 @@ func (a *arguments) checkPausedName() error {
 	return a.r.checkContested(a.get("name"))
 }
 
-// resolveForwardedPause resolves the name of one collector for another node, which may be too old to do that. The
-// handler resolves all other names, because they can select several pauses.
+// resolveForwardedPause resolves the name of one collector for another node, because a site lacks the names of sites
+// without an invitation. The handler resolves all other names, because they can select several pauses.
 func (a *arguments) resolveForwardedPause() error {
 	if a.r.cfg.Names == nil || !a.query.Has("node") {
 		return nil

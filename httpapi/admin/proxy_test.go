@@ -261,7 +261,7 @@ func TestForwardedReloadAlwaysHasABody(t *testing.T) {
 	}
 }
 
-func TestForwardedPauseHasAnIDForOlderNodes(t *testing.T) {
+func TestForwardedPauseHasAnID(t *testing.T) {
 	t.Parallel()
 	var got string
 	h := New(Config{At: at(apitest.NewClient(t, New(Config{}, recordingInto(&got)))), Names: testNames{}})

@@ -148,7 +148,7 @@ func (s *survey) queueRows() map[string][]QueueRow {
 		if row.Unreachable != "" && row.Condition().OK() {
 			row.SetCondition(spool.Waiting(spool.CodeRetrying, row.Unreachable, ""))
 		}
-		if worseFirst(row.worker.condition.Status, conditionOf(row.Condition()).Status) < 0 {
+		if worseFirst(row.worker.condition.Status, row.Condition().Status) < 0 {
 			row.SetCondition(row.worker.condition)
 		}
 		byCluster[row.Cluster] = append(byCluster[row.Cluster], *row)
@@ -297,7 +297,7 @@ func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow
 	}
 	row.Condition = row.availability()
 	if len(queues) > 0 && worseFirst(queues[0].Condition().Status, row.Status) < 0 { // the worst is first
-		row.Condition = conditionOf(queues[0].Condition())
+		row.Condition = queues[0].Condition()
 	}
 	return row
 }

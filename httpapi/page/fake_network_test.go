@@ -44,10 +44,75 @@ func (s *fakeNetwork) Survey(context.Context) []NodeReport {
 	for i := range all {
 		all[i].Activity.Time = time.Now()
 	}
-	if all[0].Problems == nil {
-		all[0].Problems = append(all[0].inferProblems((&survey{nodes: all}).expectations()), s.networkProblems()...)
+	expectations := (&survey{nodes: all}).expectations()
+	for i, n := range all {
+		if n.Problems != nil {
+			continue
+		}
+		all[i].Problems = n.ownProblems(expectations)
+		if i == 0 {
+			all[i].Problems = append(all[i].Problems, s.networkProblems()...)
+		}
 	}
 	return all
+}
+
+// ownProblems derives the list of a fake node from its status, queues and spools. expectations has the results that
+// count for the network.
+func (n NodeReport) ownProblems(expectations []httpapi.Expectation) (all []httpapi.ListedProblem) {
+	add := func(kind, name string, c spool.Condition) *httpapi.ListedProblem {
+		p := httpapi.ListedProblem{ID: fmt.Sprint(n.id(), " ", kind, " ", name, " ", len(all)), Severity: c.Severity(), Kind: kind, Name: name}
+		p.SetCondition(c)
+		all = append(all, p)
+		return &all[len(all)-1]
+	}
+	switch st := n.Status; {
+	case st.Code == spool.CodeCutOff:
+		add(httpapi.SourceFleet, "sites", st.Condition())
+	case !st.Condition().OK() && !n.repeatsSpool():
+		add(httpapi.SourceNode, n.Name, st.Condition())
+	}
+	if n.Status.FailingWebhooks > 0 && n.Status.Code != spool.CodeWebhook { // the problem that it cannot report hides it
+		add(httpapi.SourceNode, n.Name, spool.Waiting(spool.CodeWebhook, "a webhook fails", "see the node's details for the cause, and for the command that tests the webhook on that node"))
+	}
+	for _, e := range n.Status.Expectations {
+		counts := slices.ContainsFunc(expectations, func(other httpapi.Expectation) bool {
+			return other.Name == e.Name && other.State == e.State
+		})
+		if counts && !e.Condition().OK() {
+			add(httpapi.SourceExpect, e.Name, e.Condition())
+		}
+	}
+	if len(n.Status.Pauses) > 0 {
+		add(httpapi.SourceNode, n.Name, spool.Waiting(spool.CodePaused, "an operator has set a pause", ""))
+	}
+	for _, q := range n.Queues {
+		isPaused := q.Status == httpapi.StatusWaiting && slices.ContainsFunc(n.Status.Pauses, func(p httpapi.Pause) bool { return covers(p, q) })
+		if affectsFiles(q) && !q.Condition().OK() && !isPaused {
+			add(httpapi.SourceQueue, q.Queue, q.Condition())
+		}
+	}
+	for _, sp := range n.Spools {
+		if deadLetters(sp) > 0 {
+			add(string(sp.Kind), sp.Name, spool.Stuck(spool.CodeDeadLetters, "it has dead letters", "review why the files failed, fix the cause, and then retry or remove them"))
+		}
+		for _, c := range ownConditions(sp) {
+			if p := add(string(sp.Kind), sp.Name, c); sp.Kind == httpapi.KindOutbox {
+				p.Files = sp.Queued + sp.InFlight
+				p.OldestS = sp.OldestS
+			}
+		}
+	}
+	return all
+}
+
+// repeatsSpool reports whether the node's condition equals the condition of one of its spools or queues.
+func (n NodeReport) repeatsSpool() bool {
+	st := n.Status
+	if st.Source == httpapi.SourceNode {
+		return st.Code == spool.CodeUnregistered && st.Status == httpapi.StatusStuck
+	}
+	return st.Source != ""
 }
 
 // networkProblems returns the problems of sites and clusters, as the node that serves the page lists them.

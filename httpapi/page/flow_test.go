@@ -91,7 +91,7 @@ func TestNodeThatIsDownStaysVisible(t *testing.T) {
 func TestChartAddsNodesWithDifferentClocks(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(3e9, 0).Add(15 * time.Second)
-	s := survey{at: now, lastSeen: map[string]seenReport{"an older node": {at: now}}}
+	s := survey{at: now, lastSeen: map[string]seenReport{"without samples": {at: now}}}
 	for id, skew := range map[string]time.Duration{"exact": 0, "ahead": 10 * time.Minute} {
 		start := now.Add(skew).Truncate(30 * time.Second)
 		s.lastSeen[id] = seenReport{at: now, NodeReport: NodeReport{Activity: httpapi.Activity{Time: now.Add(skew), StepS: 30, Samples: []httpapi.ActivitySample{

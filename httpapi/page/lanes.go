@@ -2,6 +2,7 @@ package page
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -228,8 +229,7 @@ func (p laneParts) lane(c ClusterRow) Lane {
 // arrivals holds the rates from sites, as the receiving members measure them.
 type arrivals struct {
 	byNode, bySite map[[2]string]httpapi.SenderRate // by cluster and sender
-	// unmeasured has the clusters with a collector that reports no rates by sender, because it is on a
-	// site or on an older node.
+	// unmeasured has the clusters with a collector that reports no rates by sender, because it is on a site.
 	unmeasured map[string]bool
 }
 
@@ -268,4 +268,37 @@ func (a arrivals) measure(e *End, site SiteRow, cluster string) {
 	e.BytesPerS = byNode.BytesPerS + bySite.BytesPerS
 	e.Estimated = a.unmeasured[cluster] && e.FilesPerS > 0
 	e.Measured = !a.unmeasured[cluster] || e.Estimated
+}
+
+// ownConditions returns the problems of a spool, except for its queues, its dead letters and its
+// pause, which have their own entries.
+func ownConditions(sp httpapi.Spool) (all []spool.Condition) {
+	worst := sp.Condition()
+	if !worst.OK() && sp.Source != httpapi.SourceQueue && sp.Code != spool.CodePaused && sp.Code != spool.CodeDeadLetters {
+		all = append(all, worst)
+	}
+	unclaimed := stuckUnclaimed(sp)
+	if sp.Code == spool.CodeUnclaimed && len(unclaimed) > 0 {
+		unclaimed = unclaimed[1:] // the first one is the spool's condition
+	}
+	all = append(all, unclaimed...)
+	if sp.Each != nil && sp.Each.Blocked != "" && sp.Code != spool.CodeEachBlocked {
+		all = append(all, spool.Stuck(spool.CodeEachBlocked, sp.Each.Blocked, sp.Each.Remedy))
+	}
+	for _, f := range sp.Fetchers {
+		if c := f.Condition(); !c.OK() && (sp.Code != spool.CodeFetch || c.Reason != worst.Reason) {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// stuckUnclaimed returns the conditions of the files that stay in an outbox until an operator acts.
+func stuckUnclaimed(sp httpapi.Spool) (all []spool.Condition) {
+	for _, w := range slices.Concat(sp.Rejected, sp.Waiting) {
+		if w.Status == httpapi.StatusStuck {
+			all = append(all, w.Condition())
+		}
+	}
+	return all
 }

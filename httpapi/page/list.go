@@ -44,12 +44,6 @@ func worseFirst(a, b spool.Status) int { return cmp.Compare(rank(a), rank(b)) }
 // isTroubled reports whether a status is worse than ok.
 func isTroubled(status spool.Status) bool { return worseFirst(status, spool.StatusOK) < 0 }
 
-// conditionOf returns c with an explicit status. A node that runs 0.2.0 reports none, which counts as ok.
-func conditionOf(c spool.Condition) spool.Condition {
-	c.Status = cmp.Or(c.Status, spool.StatusOK)
-	return c
-}
-
 // List is one page of a list.
 type List[T any] struct {
 	Rows  []T `json:"rows"`

@@ -83,7 +83,7 @@ func (s *survey) newNodeRows() []NodeRow {
 			Work:      workloadOf(n.Spools...),
 			Disk:      n.Status.Disk,
 			Warnings:  n.Status.Warnings,
-			Condition: conditionOf(n.Status.Condition()),
+			Condition: n.Status.Condition(),
 		}
 		if n.Status.Source == httpapi.SourceExpect { // a missing file has its own entry, and is no fault of a member
 			row.Condition = spool.Condition{Status: spool.StatusOK}
@@ -163,7 +163,7 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 			Retained:  sp.Retained,
 			Dead:      deadLetters(sp),
 			Queues:    []QueueRow{},
-			Condition: conditionOf(sp.Condition()),
+			Condition: sp.Condition(),
 		}
 		if sp.Kind == httpapi.KindOutbox {
 			row.Label = sp.Name

@@ -139,10 +139,7 @@ func (s *survey) collectListed() (all []listedProblem) {
 		if n.Error != "" {
 			continue
 		}
-		for _, p := range s.listOf(n) {
-			if p.Code == spool.CodeCutOff && p.Kind == httpapi.SourceFleet { // an older member gives it no id
-				p.ID = "cut off"
-			}
+		for _, p := range n.Problems {
 			all = append(all, listedProblem{p, n})
 		}
 	}

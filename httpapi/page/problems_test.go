@@ -229,30 +229,6 @@ func TestSimilarProblemsAreGrouped(t *testing.T) {
 	}
 }
 
-func TestProblemsAreRecognizedByCodeNotByText(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		source string
-		code   spool.Code
-		want   []string
-	}{
-		{"outbox", "", []string{"stuck: Outbox camera on n1 is stuck"}},
-		{"outbox", spool.CodePaused, nil},
-		{"outbox", spool.CodeDeadLetters, nil},
-		{httpapi.SourceQueue, "", nil},
-		{"", "", []string{"stuck: Node n1 is stuck", "stuck: Outbox camera on n1 is stuck"}}, // version 0.4.0
-	} {
-		s := newHealthyNetwork()
-		n := &s.nodes[0]
-		n.Spools[0].SetCondition(spool.Stuck(c.code, "a@b: some words", ""))
-		n.Status.SetCondition(spool.Stuck(c.code, "other words", ""))
-		n.Spools[0].Source, n.Status.Source = c.source, c.source
-		if got := titles(viewOf(t, s, "").Problems.Rows); !slices.Equal(got, c.want) {
-			t.Errorf("source %s, code %q: got %q, want %q", c.source, c.code, got, c.want)
-		}
-	}
-}
-
 func TestPageAddsNoProblemToTheLists(t *testing.T) {
 	t.Parallel()
 	for _, s := range []*fakeNetwork{newStuckNetwork(), newLateShopsNetwork()} {
@@ -285,9 +261,6 @@ func TestListProblemsMergesTheListsOfAllNodes(t *testing.T) {
 	even := httpapi.ListedProblem{ID: "b", Severity: spool.SeverityAdvice, Kind: httpapi.SourceNetwork, Reason: "even"}
 	brief := httpapi.ListedProblem{ID: "c", Severity: spool.SeverityNotice, Kind: httpapi.SourceMember, Name: "n2", Code: spool.CodeAbsent, Reason: "n2 is down"}
 	silent := NodeReport{Name: "n2", Error: "timeout"}
-	paused := reports("n2")
-	paused.Status.Pauses = []httpapi.Pause{{Kind: httpapi.PauseOutbox, Name: "out"}}
-	withoutList := NodeReport{Name: "n2", Spools: []httpapi.Spool{{Kind: httpapi.KindOutbox, Name: "out", Dead: 1}}}
 	for name, c := range map[string]struct {
 		nodes []NodeReport
 		want  []string
@@ -301,8 +274,6 @@ func TestListProblemsMergesTheListsOfAllNodes(t *testing.T) {
 		"absent and replaced": {[]NodeReport{reports("n1", brief), reports("n2"), silent}, []string{"warning n2 is down"}},
 		"absent, responds":    {[]NodeReport{reports("n1", brief), reports("n2")}, []string{"notice n2 is down"}},
 		"no member":           {[]NodeReport{reports("n1"), {Name: "x", Error: "static", NotQueryable: true}}, nil},
-		"version 0.7.0":       {[]NodeReport{reports("n1"), paused}, []string{"notice n2: an operator has set a pause"}},
-		"version 0.6.0":       {[]NodeReport{reports("n1"), withoutList}, []string{"critical n2: outbox out: it has dead letters"}},
 	} {
 		var got []string
 		for _, p := range ListProblems(c.nodes) {

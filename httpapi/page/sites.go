@@ -128,7 +128,7 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 			LastSent:     site.LastSent,
 			LastReceived: site.LastReceived,
 			Rights:       site.Rights,
-			Condition:    conditionOf(site.Condition()),
+			Condition:    site.Condition(),
 			token:        site.Token,
 			sends:        site.Sends,
 			spools:       site.Spools,

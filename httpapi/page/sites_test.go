@@ -24,7 +24,7 @@ func TestEdgesFromSitesHaveTheRatesOfTheReceivers(t *testing.T) {
 		t.Errorf("a rate is unknown or estimated: %+v", from)
 	}
 
-	s.nodes[1].Activity.Senders = nil // an older member
+	s.nodes[1].Activity.Senders = nil // its activity could not be read
 	if from := viewOf(t, s, `filter="sales"`).Flow.Lanes[0].From; !from[0].Estimated || from[1].Measured {
 		t.Errorf("partial rates count as exact: %+v", from)
 	}

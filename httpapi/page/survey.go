@@ -3,7 +3,6 @@ package page
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -33,8 +32,8 @@ type NodeReport struct {
 	Status       httpapi.Status
 	Spools       []httpapi.Spool
 	Queues       []httpapi.Queue
-	Activity     httpapi.Activity        // empty for an older node
-	Problems     []httpapi.ListedProblem // nil for version 0.6.0 and older
+	Activity     httpapi.Activity
+	Problems     []httpapi.ListedProblem
 }
 
 // Query returns a node's report without its activity and its list of problems.
@@ -52,22 +51,19 @@ func Query(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
 	return report, cmp.Or(statusErr, spoolsErr, queuesErr)
 }
 
-// QueryWithActivity is like [Query], and adds the activity and the list of problems if the node reports them.
+// QueryWithActivity is like [Query], and adds the activity and the list of problems.
 func QueryWithActivity(ctx context.Context, c *httpapi.Client) (NodeReport, error) {
 	var activity httpapi.Activity
 	var list httpapi.ProblemList
 	var listErr error
 	var wg sync.WaitGroup
-	wg.Go(func() { activity, _ = c.Activity(ctx) }) // an older node lacks the route; Query reports other failures
+	wg.Go(func() { activity, _ = c.Activity(ctx) }) // the page works without the chart
 	wg.Go(func() { list, listErr = c.Problems(ctx) })
 	report, err := Query(ctx, c)
 	wg.Wait()
 	report.Activity = activity
 	report.Problems = list.Problems
-	if !errors.Is(listErr, httpapi.ErrNotFound) {
-		err = cmp.Or(err, listErr)
-	}
-	return report, err
+	return report, cmp.Or(err, listErr)
 }
 
 // id identifies the node in requests, even if it has never responded.

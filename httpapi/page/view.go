@@ -188,9 +188,6 @@ func (s *survey) newChart() Chart {
 			p.Start = start.Unix()
 			p.Sent += float32(60 * float64(sample.Sent) / sample.Seconds)
 			p.Received += float32(60 * float64(sample.Received) / sample.Seconds)
-			if a.Speed == nil { // an older node counts only whole files
-				sample.OutBytes = sample.SentBytes
-			}
 			p.Out += float32(float64(sample.OutBytes) / sample.Seconds)
 			p.In += float32(float64(sample.InBytes) / sample.Seconds)
 			p.Queued += sample.Queued
@@ -214,10 +211,6 @@ func (s *survey) speed() (sum httpapi.Speed) {
 		if speed := n.Activity.Speed; speed != nil {
 			sum.OutBytesPerS += speed.OutBytesPerS
 			sum.InBytesPerS += speed.InBytesPerS
-			continue
-		}
-		for _, r := range n.Activity.Rates { // an older node
-			sum.OutBytesPerS += r.BytesPerS
 		}
 	}
 	return sum

@@ -33,7 +33,7 @@ type OptionsByCluster = fsm.InboxOptions
 type InboxOption struct {
 	Name    string // the word in the flag and in the token
 	Setting string // the line of a collector's entry that has the same effect
-	Off     string // the value of that setting without the option, or "" to remove a setting that older versions reject
+	Off     string // the value of that setting without the option, or "" to remove the setting
 	apply   func(*Collector)
 }
 
@@ -119,8 +119,8 @@ func CheckOptionChange(on, off fsm.InboxOptions) error {
 	return cmp.Or(CheckInboxOptions(on), CheckTurnedOff(on, off))
 }
 
-// InvitationVersion returns the format of an invitation with the given scopes and options. Release 0.4.0 ignores
-// options. Without processed or results, its inbox would silently lack a protection that the operator relies on.
+// InvitationVersion returns the format of an invitation with the given scopes and options. The strict format
+// marks an option whose protection the operator relies on, such as processed or results.
 func InvitationVersion(scopes []string, options fsm.InboxOptions) string {
 	if slices.Contains(scopes, fsm.ScopeWork) {
 		return keyring.InvitationVersionWork
@@ -311,7 +311,7 @@ const severalValues = "several"
 // FixedOptions maps a scope, such as collect:work, to the options that no token can change, with their values. An
 // option that is off has an empty value, and a rate is a number of bytes per second.
 //
-// An entry for an inbox fixes all its options. Members of version 0.11.0 accept five options for a scope, so it omits
+// An entry for an inbox fixes all its options. A report may have five options for a scope, so it omits
 // one disabled option.
 type FixedOptions map[string]map[string]string
 

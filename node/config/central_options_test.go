@@ -50,7 +50,7 @@ func TestFixedOptionsPredictWhichChangesHaveNoEffect(t *testing.T) {
 			t.Errorf("%s with %+v: got %s, want %s", tc.settings, tc.change, got, tc.want)
 		}
 		if fixed := c.FixedOptions()["collect:b"]; len(fixed) > 5 {
-			t.Errorf("%s: a member of version 0.11.0 would ignore %v", tc.settings, fixed)
+			t.Errorf("%s: a member would ignore %v", tc.settings, fixed)
 		}
 	}
 }

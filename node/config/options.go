@@ -263,8 +263,8 @@ var (
 	hoursLike = regexp.MustCompile(`^[^/]*\d:\d\d-\d+:\d\d [A-Z]\w+(/[A-Z][\w-]+)+$`)
 )
 
-// IsUnlikePath reports whether a word after a comma is meant as an option, even if it has a slash. Release 0.6.0 reads
-// date=1/c and rate=8000/c as the rest of a path, so a name is not enough: the value must have a syntax of its own.
+// IsUnlikePath reports whether a word after a comma is meant as an option, even if it has a slash. The words date=1/c
+// and rate=8000/c may be the rest of a path, so a name is not enough: the value must have a syntax of its own.
 func (s Schema) IsUnlikePath(word string) bool {
 	typed, value, hasValue := strings.Cut(word, "=")
 	if !hasValue || strings.ContainsAny(typed, `/\`) {

@@ -20,7 +20,7 @@
 //
 // A segment is a text file. Its first line is the version, {"history":1}. The line "since" has the time
 // from which the history is complete if this segment is the oldest. The line "follows" has the size of
-// the previous segment in bytes. Older versions omit and skip these lines. Every other line is one
+// the previous segment in bytes. Segments of old releases lack these lines. Every other line is one
 // [Event] as JSON:
 //
 //	# since 2026-07-01T11:58:00.000000Z

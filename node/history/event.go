@@ -53,7 +53,7 @@ type Event struct {
 	Queue string       `json:"queue,omitempty"` // destination, as <cluster>@<collector>
 	To    string       `json:"to,omitempty"`    // for Moved, the new queue
 	Peer  string       `json:"peer,omitempty"`  // id of the receiving or sending node
-	// FormerID is the id that a moved file had in Queue, if ID is its id in the new queue. Version 0.5.0 omits it.
+	// FormerID is the id that a moved file had in Queue, if ID is its id in the new queue. Events of 0.5.0 lack it.
 	FormerID string `json:"former_id,omitempty"`
 	// Verified reports that the sender of a received file has authenticated itself. Peer, Sender and Token
 	// then identify it, as far as its credentials do. Otherwise Peer is only what the sender stated.
@@ -75,7 +75,7 @@ type Event struct {
 	// Worker reports that the inbox of a delivered or received file is a worker, or that a file has moved between workers.
 	Worker bool `json:"worker,omitempty"`
 	// MTime is the modification time of a delivered or received file, from [Seconds]. It distinguishes a new file
-	// from a copy of an earlier file with the same content. Version 0.5.0 omits it.
+	// from a copy of an earlier file with the same content. Events of 0.5.0 lack it.
 	MTime int64 `json:"mtime,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
 	Superseded bool `json:"superseded,omitempty"`

@@ -304,8 +304,7 @@ func (s *segments) all() []segment {
 }
 
 const (
-	// sincePrefix and followsPrefix start the lines after a segment's header; see the package comment. They
-	// are not JSON, so that earlier releases skip them.
+	// sincePrefix and followsPrefix start the lines after a segment's header; see the package comment.
 	sincePrefix   = "# since "
 	followsPrefix = "# follows "
 	// expiryInterval is the time between two checks of the segments' ages.

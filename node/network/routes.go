@@ -150,7 +150,7 @@ func (n *Network) servePutCluster(w http.ResponseWriter, r *admin.Request) error
 		return err
 	}
 	if err := n.PutCluster(r.Context(), r.PathValue("name"),
-		httpapi.ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}.Portable()); err != nil {
+		httpapi.ClusterSpec{Mode: c.Mode, Key: c.Key, FailoverAfter: c.FailoverAfter}); err != nil {
 		return err
 	}
 	return n.tables.respondChanged(w, r, "cluster set", r.PathValue("name"))

@@ -78,7 +78,9 @@ func (n *Network) PutCollector(ctx context.Context, cluster, id string, reg http
 // PutCluster creates or updates a cluster.
 func (n *Network) PutCluster(ctx context.Context, name string, spec httpapi.ClusterSpec) error {
 	body := fsm.ClusterPut{Name: fsm.ClusterName(name), Mode: spec.Mode, Key: spec.Key}
-	if spec.FailoverAfter != "" {
+	if spec.FailoverAfter == fsm.NeverText {
+		body.FailoverAfterMS = fsm.FailoverNever.Milliseconds()
+	} else if spec.FailoverAfter != "" {
 		d, err := time.ParseDuration(spec.FailoverAfter)
 		if err != nil || d < time.Millisecond {
 			return fmt.Errorf("%w: failover_after %q: want a duration such as 30s", httpapi.ErrInvalid, spec.FailoverAfter)

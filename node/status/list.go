@@ -10,7 +10,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// This file turns the node's issues into the list of problems, and into the released fields that repeat a part of it.
+// This file turns the node's issues into the list of problems, and into the fields that repeat a part of it.
 
 // Problems returns the response to GET /v1/problems. It has the same causes as a [Snapshot] that is taken now.
 func (r *Reporter) Problems() httpapi.ProblemList {
@@ -81,7 +81,7 @@ func (r *Reporter) summarize(view display.View, st *httpapi.Status, issues []hea
 	st.SetCondition(worst.ForNode())
 	st.Source = string(worst.Kind)
 	if worst.Kind == health.KindMember || worst.Kind == health.KindNetwork {
-		st.Source = httpapi.SourceNode // the page of an older member would hide a source that it does not know
+		st.Source = httpapi.SourceNode // the API has no source for these kinds
 	}
 	for _, issue := range issues {
 		if !isWarning(issue) {

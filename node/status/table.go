@@ -49,5 +49,5 @@ func nonWorkerCondition(c fsm.Collector, table fsm.Table) spool.Condition {
 	return spool.Waiting(spool.CodeNotWorker,
 		message.Format("inbox %s lacks the option worker, unlike other inboxes of cluster %s, so new files are not shared by load, and the files in that inbox never move",
 			message.CollectorID(c.ID), message.Cluster(c.Cluster)),
-		message.Format("%s; after that, the notice ends when the cluster gets its next files; the option needs release 0.10.0 or later", remedy))
+		message.Format("%s; after that, the notice ends when the cluster gets its next files", remedy))
 }

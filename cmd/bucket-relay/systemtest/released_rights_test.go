@@ -64,7 +64,7 @@ func TestReleasedSiteIsManagedAfterARollingUpgrade(t *testing.T) {
 		return err == nil, text
 	})
 	old := hub.awaitSite("shop", "too old", func(s httpapi.Site) bool {
-		return s.Rights != nil && s.Rights.State == httpapi.RightsUpgrade && s.TokenExpires != nil
+		return s.Rights != nil && s.Rights.State == "upgrade" && s.TokenExpires != nil
 	})
 	hub.awaitMatch("sites", `(?m)^shop .* upgrade\b`, `shop: too old for renewed tokens`)
 	exchange("monday.csv")

@@ -249,7 +249,7 @@ func (s scrape) queues(list httpapi.QueueList) {
 		s.condition("queue", q.Spool+"/"+q.Queue, q.Condition())
 		s.emit(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
 		s.emit(metricQueueOldest, q.OldestS, q.Spool, q.Queue)
-		s.emit(metricQueueLate, *cmp.Or(q.LateS, &q.OldestS), q.Spool, q.Queue) // older versions omit LateS
+		s.emit(metricQueueLate, *cmp.Or(q.LateS, &q.OldestS), q.Spool, q.Queue)
 		s.emit(metricQueueStuck, boolValue(q.Condition().Status == spool.StatusStuck), q.Spool, q.Queue)
 	}
 }

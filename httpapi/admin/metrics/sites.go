@@ -19,7 +19,7 @@ var (
 	metricSiteWorkFiles      = gauge("site_unfinished_files", "Unfinished files of a site's inbox. A site reports 0 while the state is ok and all files are younger than 2 minutes. It is also 0 for a silent worker whose files may move.", "site", "inbox")
 	metricSiteWorkOldest     = gauge("site_unfinished_oldest_seconds", "Time since the oldest unfinished file of a site's inbox arrived.", "site", "inbox")
 	metricSiteWorkUrgent     = gauge("site_unfinished_urgent", "Like relay_inbox_unfinished_urgent, for a site's inbox.", "site", "inbox")
-	metricSiteJobs           = gauge("site_unfinished_jobs", "Like relay_cluster_unfinished_jobs, for a site that sends, as of its last report. Sites before 0.11.0 have no series.", "site", "cluster")
+	metricSiteJobs           = gauge("site_unfinished_jobs", "Like relay_cluster_unfinished_jobs, for a site that sends, as of its last report.", "site", "cluster")
 	metricSiteFailedJobs     = gauge("site_failed_jobs", "Like relay_cluster_failed_jobs, for a site that sends.", "site", "cluster")
 	metricSiteToken          = gauge("site_token_expiry_timestamp_seconds", "Expiry time of a site's token.", "site")
 	metricSiteInvitation     = gauge("site_invitation_info", "Always 1. A site has a series if it is a worker of `work`.", "site", "invitation")

@@ -37,7 +37,7 @@ export function siteCells(s) {
 
 function tokenCell(s) {
   if (!s.token_expires || s.revoked) return '';
-  if (s.rights?.renews && s.rights.state !== 'upgrade' && !s.token_soon) return el('span', {}, el('i', {}, 'token '), 'renews');
+  if (s.rights?.renews && !s.token_soon) return el('span', {}, el('i', {}, 'token '), 'renews');
   return el('span', { className: s.token_soon ? 'warn' : '' }, el('i', {}, 'token expiry '), when(s.token_expires));
 }
 

@@ -2,13 +2,10 @@ package deadletter
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/http/httptest"
-	"path"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -91,15 +88,10 @@ func deadIDs(files []httpapi.DeadFile) []string {
 	return ids
 }
 
-// A filter selects the same files for a list, a count and a change. This also holds when the client
-// emulates the filter for a node of version 0.2.0.
+// A filter selects the same files for a list, a count and a change.
 func TestListCountAndChangeAgree(t *testing.T) {
 	t.Parallel()
 	const files = 40
-	nodes := map[string]func() http.Handler{
-		"node":  func() http.Handler { return newMemorySpools(files).admin() },
-		"older": func() http.Handler { return olderAdmin(newMemorySpools(files).admin()) },
-	}
 	filters := map[string]struct {
 		f    httpapi.DeadFilter
 		want int
@@ -112,30 +104,28 @@ func TestListCountAndChangeAgree(t *testing.T) {
 		"everything": {httpapi.DeadFilter{Spool: "o2", Collector: "c1", Cluster: "images", Code: "bad-name", Name: "?.png", Before: noon.Add(5 * time.Second)}, 1},
 		"unknown":    {httpapi.DeadFilter{Collector: "c2"}, 0},
 	}
-	for node, open := range nodes {
-		for name, tc := range filters {
-			t.Run(node+"/"+name, func(t *testing.T) {
-				t.Parallel()
-				c := apitest.NewClient(t, open())
-				listed := listAllDead(t, c, tc.f, 7)
-				count, err := c.ListDead(t.Context(), tc.f, "", 0)
-				if err != nil || len(listed) != tc.want || count.Total != tc.want || len(count.Dead) != 0 {
-					t.Fatalf("listed %d, counted %+v, %v; want %d", len(listed), count, err, tc.want)
-				}
-				all := listAllDead(t, c, httpapi.DeadFilter{}, 7)
-				done, err := c.RetryDeadAll(t.Context(), tc.f)
-				want := httpapi.DeadChanged{Files: tc.want}
-				if tc.want > 0 {
-					want.IDs = slices.Sorted(slices.Values(deadIDs(listed)))
-				}
-				slices.Sort(done.IDs)
-				apitest.Check(t, want, done, err)
-				left := slices.DeleteFunc(deadIDs(all), func(id string) bool { return slices.Contains(deadIDs(listed), id) })
-				if got := deadIDs(listAllDead(t, c, httpapi.DeadFilter{}, 7)); !slices.Equal(got, left) {
-					t.Errorf("left %v, want %v", got, left)
-				}
-			})
-		}
+	for name, tc := range filters {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := apitest.NewClient(t, newMemorySpools(files).admin())
+			listed := listAllDead(t, c, tc.f, 7)
+			count, err := c.ListDead(t.Context(), tc.f, "", 0)
+			if err != nil || len(listed) != tc.want || count.Total != tc.want || len(count.Dead) != 0 {
+				t.Fatalf("listed %d, counted %+v, %v; want %d", len(listed), count, err, tc.want)
+			}
+			all := listAllDead(t, c, httpapi.DeadFilter{}, 7)
+			done, err := c.RetryDeadAll(t.Context(), tc.f)
+			want := httpapi.DeadChanged{Files: tc.want}
+			if tc.want > 0 {
+				want.IDs = slices.Sorted(slices.Values(deadIDs(listed)))
+			}
+			slices.Sort(done.IDs)
+			apitest.Check(t, want, done, err)
+			left := slices.DeleteFunc(deadIDs(all), func(id string) bool { return slices.Contains(deadIDs(listed), id) })
+			if got := deadIDs(listAllDead(t, c, httpapi.DeadFilter{}, 7)); !slices.Equal(got, left) {
+				t.Errorf("left %v, want %v", got, left)
+			}
+		})
 	}
 }
 
@@ -159,30 +149,6 @@ func listAllDead(t *testing.T, c *httpapi.Client, f httpapi.DeadFilter, limit in
 	return all
 }
 
-// olderAdmin simulates a node of version 0.2.0. It has no bulk changes, ignores the parameters of
-// the list and omits its newer fields.
-func olderAdmin(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/dead/retry" || r.URL.Path == "/v1/dead/remove" {
-			_ = httpapi.WriteProblem(w, r, httpapi.Problemf(httpapi.ErrMethod, "this path supports only DELETE"))
-			return
-		}
-		if r.URL.Path != "/v1/dead" {
-			h.ServeHTTP(w, r)
-			return
-		}
-		r.URL.RawQuery = ""
-		rec := httptest.NewRecorder()
-		h.ServeHTTP(rec, r)
-		var list struct {
-			Dead []httpapi.DeadFile `json:"dead"`
-			More bool               `json:"more,omitempty"`
-		}
-		_ = json.Unmarshal(rec.Body.Bytes(), &list) // an empty list fails the test
-		_ = admin.WriteJSON(w, list)
-	})
-}
-
 func TestBulkRetryIsOneRequest(t *testing.T) {
 	t.Parallel()
 	node := newMemorySpools(5000)
@@ -200,24 +166,17 @@ func TestBulkRetryIsOneRequest(t *testing.T) {
 
 func TestDeadByIDs(t *testing.T) {
 	t.Parallel()
-	for name, h := range map[string]http.Handler{
-		"node": newMemorySpools(9).admin(), "older": olderAdmin(newMemorySpools(9).admin()),
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := apitest.NewClient(t, h)
-			// An empty selection must not remove everything.
-			if done, err := c.RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{}}); err != nil || done.Files+done.Failed > 0 {
-				t.Errorf("no ids: %+v, %v", done, err)
-			}
-			done, err := c.RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{deadID(3), deadID(8)}, Before: noon})
-			if err != nil || done.Files != 2 {
-				t.Errorf("two ids: %+v, %v", done, err)
-			}
-			if left := listAllDead(t, c, httpapi.DeadFilter{}, 100); len(left) != 7 {
-				t.Errorf("%d are left, want 7", len(left))
-			}
-		})
+	c := apitest.NewClient(t, newMemorySpools(9).admin())
+	// An empty selection must not remove everything.
+	if done, err := c.RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{}}); err != nil || done.Files+done.Failed > 0 {
+		t.Errorf("no ids: %+v, %v", done, err)
+	}
+	done, err := c.RemoveDeadAll(t.Context(), httpapi.DeadFilter{IDs: []string{deadID(3), deadID(8)}, Before: noon})
+	if err != nil || done.Files != 2 {
+		t.Errorf("two ids: %+v, %v", done, err)
+	}
+	if left := listAllDead(t, c, httpapi.DeadFilter{}, 100); len(left) != 7 {
+		t.Errorf("%d are left, want 7", len(left))
 	}
 }
 
@@ -254,21 +213,6 @@ func TestBulkRetryContinuesAfterFailure(t *testing.T) {
 	if cause := done.Errors[deadID(1)]; done.Failed != 2 || !strings.HasSuffix(cause, "(io)") || strings.Contains(cause, "secret") || !strings.HasSuffix(done.Errors[deadID(9)], "(not-found)") {
 		t.Errorf("got %+v", done)
 	}
-}
-
-// The client changes the files of a node of version 0.2.0 one by one.
-func TestEmulatedBulkRetryContinuesAfterFailure(t *testing.T) {
-	t.Parallel()
-	h := newMemorySpools(3).admin()
-	c := apitest.NewClient(t, olderAdmin(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := map[string]error{deadID(1): errors.New("a bug"), deadID(2): httpapi.ErrNotFound}[path.Base(path.Dir(r.URL.Path))]; err != nil {
-			httpapi.WriteProblem(w, r, err)
-			return
-		}
-		h.ServeHTTP(w, r)
-	})))
-	done, err := c.RetryDeadAll(t.Context(), httpapi.DeadFilter{})
-	apitest.Check(t, httpapi.DeadChanged{Files: 1, IDs: []string{deadID(3)}, Failed: 1, Errors: map[string]string{deadID(1): "Internal error (internal)"}}, done, err)
 }
 
 func TestOneDeadLetter(t *testing.T) {

@@ -40,7 +40,7 @@ func TestErrorIsRenderedForItsReader(t *testing.T) {
 		{message.Format("queue %s of %s", message.Queue("prices@p1"), message.ThisNode()), site, fromSite, "queue prices on shop-2 of shop-1"},
 		// A site cannot pass for a member.
 		{message.Format("see %s", message.Run("spools")), message.Place{Node: "hq", Member: true, Service: true}, fromSite, "see `bucket-relay spools` on shop-1"},
-		// Version 0.6.0 and older send only words.
+		// A sentence without a structure stays as it is.
 		{message.Of("`bucket-relay spools` and `bucket-relay queue ls` show the names"), site, fromSite, "`bucket-relay spools` and `bucket-relay queue ls` show the names"},
 	} {
 		p := sent(t, c.text, c.origin)

@@ -83,7 +83,7 @@ func (v View) nameMention(mention string, inCommand bool) string {
 		return mention
 	}
 	if _, listed := v.table().Collector(fsm.CollectorID(id)); !listed && v.source.isSite && !v.source.managed {
-		return mention // the command runs on the site, which may be too old to know the name
+		return mention // the command runs on the site, which may not know the name
 	}
 	return before + names.Argument(id) + colon
 }

@@ -75,8 +75,10 @@ func (v View) Text(t message.Text) string { return v.viewer.Place.Text(t) }
 // Condition renders one condition.
 func (v View) Condition(c spool.Condition) spool.Condition {
 	switch {
-	case c.Detail == nil && v.source.name != "":
-		return v.released(c)
+	case c.Detail == nil && v.source.isSite && !v.viewer.Place.Member: // the remedy may be the server's or the site's
+		return c
+	case c.Detail == nil && v.source.name != "": // a report omits a structure that exceeds its limits
+		c.Detail = &message.Detail{Node: v.source.name, Site: v.source.isSite}
 	case c.Detail != nil && c.Detail.Site && v.source.isSite: // otherwise a member has observed it
 		c.Detail = new(v.source.ofSite(*c.Detail))
 	}
@@ -196,7 +198,6 @@ type conditioned interface {
 }
 
 func (v View) render(item conditioned) {
-	// SetCondition would give the status ok to a node of version 0.2.0, which reports none.
 	if c := item.Condition(); !c.OK() || c.Remedy != "" || c.Detail != nil {
 		item.SetCondition(v.Condition(c))
 	}

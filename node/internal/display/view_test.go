@@ -47,7 +47,6 @@ func TestRemedyIsRenderedForItsReader(t *testing.T) {
 		{skip, openSite, hq, "`bucket-relay queue skip prices@shop-4 --site shop-1`"},
 		{skip, openSite, hq.OfSite(httpapi.Site{Name: "shop-1~n9"}), "`bucket-relay queue skip prices@shop-4 --site shop-1~n9`"},
 		{skip, openSite, hq.OfSite(httpapi.Site{Name: "shop-1", Revoked: true}), "`bucket-relay queue skip prices@prices-e87b` on shop-1"},
-		{skip, service, Viewer{Place: service}.ForMembers(), "`bucket-relay queue skip prices@prices-e87b`"},
 		{message.Run("check"), service, hq, "`sudo bucket-relay check --config '/etc/my relay.yaml'` on hq-2"},
 		{message.RunOnMember("sites"), site, hq, "`bucket-relay sites`"},
 		{message.RunOnMember("sites"), site, Viewer{Place: site}.View(), "`sudo bucket-relay sites` on a member"},

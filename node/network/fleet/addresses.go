@@ -263,10 +263,8 @@ func (e entry) redundancy(around Surroundings) (r httpapi.SiteRedundancy) {
 	switch {
 	case e.Token == "" && len(reach.Working) == 1:
 		return httpapi.SiteRedundancy{Cause: httpapi.CauseNoToken, DependsOn: r.DependsOn}
-	case e.Token == "", !reported && e.ClockOffsetS != 0: // a wrong clock keeps a current site from reporting
+	case e.Token == "", !reported && e.ClockOffsetS != 0: // a wrong clock keeps a site from reporting
 		return httpapi.SiteRedundancy{}
-	case !reported:
-		r.Cause = httpapi.CauseTooOld
 	case len(r.Missing) > 0 && reach.OptedOut:
 		r.Cause = httpapi.CauseOptedOut
 	case len(r.Missing) > 0:

@@ -111,7 +111,7 @@ func (u keyUsage) planCarry(req httpapi.KeyCarry) (plan carryPlan, err error) {
 		case d.State == httpapi.CarryUnapproved:
 			d.State = httpapi.CarryApproved
 		}
-		approved[d.NodeID] = d.State == httpapi.CarryApproved || d.State == httpapi.CarryUpgrade
+		approved[d.NodeID] = d.State == httpapi.CarryApproved
 		if approved[d.NodeID] {
 			plan.result.Approved = append(plan.result.Approved, d.DependentSite)
 		} else {

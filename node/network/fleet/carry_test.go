@@ -123,10 +123,10 @@ func TestSiteDependsOnTheOldKeyUntilItHasStoredItsNewToken(t *testing.T) {
 	k := newKeyChange("t1", "t2", "t3", "script")
 	k.poll("done", "shop-1", "t1", func(c *httpapi.SiteContact) { c.Caller.Key, c.Report.StoredKey = k.next.String(), k.next.String() })
 	k.poll("full-disk", "shop-2", "t2", func(c *httpapi.SiteContact) { c.Caller.Key = k.next.String() })
-	k.poll("released", "shop-3", "t3", func(c *httpapi.SiteContact) { c.Caller.Key, c.Report.StoredKey = "", "" })
+	k.poll("unreported", "shop-3", "t3", func(c *httpapi.SiteContact) { c.Caller.Key, c.Report.StoredKey = "", "" })
 	u := k.usage()
 	for _, got := range []httpapi.KeyDependents{u.dependents(u.isOld), u.lockedOutBy(keyring.NewRing(k.next))} {
-		if wantStates(t, got.Sites, map[string]string{"full-disk": "unsaved", "released": "upgrade"}); len(got.Tokens) != 1 || got.Tokens[0].ID != "script" {
+		if wantStates(t, got.Sites, map[string]string{"full-disk": "unsaved", "unreported": "unapproved"}); len(got.Tokens) != 1 || got.Tokens[0].ID != "script" {
 			t.Errorf("the tokens are %+v", got.Tokens)
 		}
 	}

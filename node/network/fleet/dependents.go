@@ -106,8 +106,6 @@ func (u keyUsage) classify(s httpapi.Site, e entry, record httpapi.Token) keyedD
 		d.State = httpapi.CarryUnnamed
 	case d.grant.Token == "":
 		d.State = httpapi.CarryUnrecorded
-	case stored == "" && e.NodeID != "":
-		d.State = httpapi.CarryUpgrade
 	case access.IsApproved(u.ring, grant, s.NodeID):
 		d.State = httpapi.CarryApproved
 	default:

@@ -265,11 +265,8 @@ func (e entry) rights(around Surroundings) *httpapi.SiteRights {
 	switch isCurrent := g.Revision == e.TokenRevision && !hasOtherRights; {
 	case len(around.lost[e.Token].parts) > 0:
 		r.State = httpapi.RightsDiffers
-	case e.Report == nil && e.TokenExpires.IsZero(): // only the table lists the site, so its version is unknown
+	case e.Report == nil && e.TokenExpires.IsZero(): // only the table lists the site, so its token is unknown
 		r.State = httpapi.RightsPending
-	case (e.Report == nil || e.Report.Managed == "") && (g.Renews() || !isCurrent),
-		e.Report != nil && !e.Report.AppliesSendOptions && len(r.SendOptions) > 0:
-		r.State = httpapi.RightsUpgrade
 	case isCurrent:
 		r.State = httpapi.RightsCurrent
 	default:

@@ -87,13 +87,18 @@ func TestChangeOfRights(t *testing.T) {
 	}
 }
 
-func TestSiteThatCannotFetchTokensNeedsAnUpgrade(t *testing.T) {
+func TestSiteWithoutAReportIsPending(t *testing.T) {
 	t.Parallel()
 	around := Surroundings{Table: fsm.Table{Grants: []fsm.Grant{{Token: "1", Revision: 1, ExpiresMS: 1}}}}
-	for managed, want := range map[string]string{"": httpapi.RightsUpgrade, httpapi.ManagedToken: httpapi.RightsPending} {
-		e := entry{SiteRecord: httpapi.SiteRecord{Token: "1", Report: &httpapi.StoredReport{SiteReport: httpapi.SiteReport{Managed: managed}}}}
-		if got := e.rights(around).State; got != want {
-			t.Errorf("managed %q: %s, want %s", managed, got, want)
+	for managed, note := range map[string]string{"": httpapi.NoteNoReport, httpapi.ManagedToken: "not caught up"} {
+		e := entry{SiteRecord: httpapi.SiteRecord{Token: "1", TokenExpires: time.UnixMilli(1)}}
+		if managed != "" {
+			e.Report = &httpapi.StoredReport{SiteReport: httpapi.SiteReport{Managed: managed}}
+		}
+		site := httpapi.Site{Token: "1", Managed: managed, Rights: e.rights(around)}
+		word, got := site.RightsState()
+		if site.Rights.State != httpapi.RightsPending || word != httpapi.RightsPending || !strings.HasPrefix(got, note) {
+			t.Errorf("managed %q: state %s, shown as %s with the note %q", managed, site.Rights.State, word, got)
 		}
 	}
 }

@@ -36,15 +36,3 @@ func TestSendOptionsReturnWithTheirRight(t *testing.T) {
 		}
 	}
 }
-
-func TestSiteThatIgnoresSendOptionsNeedsAnUpgrade(t *testing.T) {
-	grant := fsm.Grant{Token: "1", Scopes: []string{"send:sales"}, LifetimeMS: 1, SendOptions: fsm.SendOptions{"sales": {"rate": "1MB/s"}}}
-	for applies, want := range map[bool]string{false: httpapi.RightsUpgrade, true: httpapi.RightsCurrent} {
-		report := httpapi.SiteReport{Managed: httpapi.ManagedAll, AppliesSendOptions: applies}.Bounded()
-		e := entry{SiteRecord: httpapi.SiteRecord{Token: "1", Report: &httpapi.StoredReport{SiteReport: report}}}
-		site := httpapi.Site{Token: "1", Managed: report.Managed, Rights: e.rights(Surroundings{Table: fsm.Table{Grants: []fsm.Grant{grant}}})}
-		if got, _ := site.RightsState(); got != want {
-			t.Errorf("got %s, want %s", got, want)
-		}
-	}
-}

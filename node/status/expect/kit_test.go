@@ -38,7 +38,6 @@ type fakeMember struct {
 	node     httpapi.HistoryNode // the coverage of each first page
 	failure  string
 	settings *httpapi.SharedSettings // nil means the settings of the first member
-	isOlder  bool
 
 	requests, served int
 }
@@ -96,11 +95,11 @@ func (n *fakeNetwork) newMonitor() *Monitor {
 	removals := func(string) map[string]time.Time { return n.removals }
 	m = New(Config{Name: "n1", Removals: removals, Table: func() fsm.Table { return n.table }, Members: func() (all []query.Member) {
 		for _, one := range []*fakeMember{n.n1, n.n2} {
-			all = append(all, query.Member{Name: one.name, NodeID: one.name, Page: one.page, Settings: func(context.Context) (*httpapi.SharedSettings, string) {
-				if one.settings == nil && !one.isOlder {
-					return new(m.settings), one.failure
+			all = append(all, query.Member{Name: one.name, NodeID: one.name, Page: one.page, Settings: func(context.Context) (httpapi.SharedSettings, string) {
+				if one.settings == nil {
+					return m.settings, one.failure
 				}
-				return one.settings, one.failure
+				return *one.settings, one.failure
 			}})
 		}
 		return all

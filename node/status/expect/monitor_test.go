@@ -340,9 +340,8 @@ func TestMembersWithDifferentSettings(t *testing.T) {
 		want("07-01 12:11", "the setting expect differs between n1 and n2", "critical")
 		n.n2.settings = new(checksums([]config.Expectation{steady}, hooks[:1]))
 		want("07-01 12:12", "the setting notify differs between n1 and n2", "notice")
-		n.n2.settings, n.n2.isOlder = nil, true
-		want("07-01 12:13", "an older version without the setting expect runs on n2", "notice")
 
+		n.n2.settings = nil
 		n.monitor.Configure(nil, hooks)
 		want("07-01 12:14", "")
 		n.n2.settings = &httpapi.SharedSettings{}

@@ -53,9 +53,6 @@ func (m memberSettings) hasUnsharedWebhook(all []memberSettings) bool {
 		if other.Notify == "" || other.Notify == m.Notify || slices.Contains(sets, other.Notify) {
 			continue
 		}
-		if other.Webhooks == 0 { // an older version may have any number
-			return false
-		}
 		sets = append(sets, other.Notify)
 		elsewhere += other.Webhooks
 	}
@@ -72,10 +69,7 @@ func expectDependence(all []memberSettings) dependence {
 		add := message.Run("add").AsRoot()
 		var lacking []string
 		for _, name := range slices.Sorted(maps.Keys(holder.Expectations)) {
-			with, without := partition(all, func(m memberSettings) bool {
-				isUnlisted := m.Expect != "" && len(m.Expectations) == 0 // an older version may have the entry
-				return isUnlisted || m.Expectations[name] != ""
-			})
+			with, without := partition(all, func(m memberSettings) bool { return m.Expectations[name] != "" })
 			if len(with) == 1 {
 				add = add.With("--expect", message.Word(holder.Expectations[name]))
 				lacking = without

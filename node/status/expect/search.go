@@ -13,7 +13,7 @@ import (
 // firstArrivals finds the earliest records of some files.
 type firstArrivals struct {
 	byFile map[fingerprint]arrival // by claim and by version
-	// undated has, by content, the last claimed record without a modification time, as version 0.5.0 writes it.
+	// undated has, by content, the last claimed record without a modification time, as version 0.5.0 wrote it.
 	undated map[fingerprint]arrival
 }
 

@@ -62,7 +62,7 @@ func checksum(lines []string, length int) string {
 // comparison finds the members whose settings differ from this member's. It is not safe for concurrent use.
 type comparison struct {
 	own         httpapi.SharedSettings
-	others      map[string]*httpapi.SharedSettings // the last response by node id; nil for an older version
+	others      map[string]httpapi.SharedSettings // the last response by node id
 	compared    time.Time
 	differSince time.Time // since when expect has differed; zero if it does not
 }
@@ -74,7 +74,7 @@ func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, ot
 	if !isRollout && isUnchanged && len(others) == len(c.others) && time.Since(c.compared) < compareInterval {
 		return
 	}
-	responses := make([]*httpapi.SharedSettings, len(others))
+	responses := make([]httpapi.SharedSettings, len(others))
 	var wg sync.WaitGroup
 	for i, m := range others {
 		wg.Go(func() {
@@ -84,14 +84,14 @@ func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, ot
 			} else if known, isKnown := c.others[m.NodeID]; isKnown && isUnchanged {
 				responses[i] = known
 			} else {
-				responses[i] = &own // a member that is down gets the new settings with its start
+				responses[i] = own // a member that is down gets the new settings with its start
 			}
 		})
 	}
 	wg.Wait()
 	c.own = own
 	c.compared = time.Now()
-	c.others = map[string]*httpapi.SharedSettings{}
+	c.others = map[string]httpapi.SharedSettings{}
 	for i, m := range others {
 		c.others[m.NodeID] = responses[i]
 	}
@@ -100,15 +100,11 @@ func (c *comparison) refresh(ctx context.Context, own httpapi.SharedSettings, ot
 // differences returns an issue for each setting that differs. The issues are only advice unless this member has
 // expectations, because members without them may have their own webhooks on purpose.
 func (c *comparison) differences(self string, others []query.Member, now time.Time) (issues []health.Issue) {
-	var expect, notify, older []string
+	var expect, notify []string
 	all := []memberSettings{{self, c.own}}
 	for _, m := range others {
 		theirs := c.others[m.NodeID]
-		if theirs == nil {
-			older = append(older, m.Name)
-			continue
-		}
-		all = append(all, memberSettings{m.Name, *theirs})
+		all = append(all, memberSettings{m.Name, theirs})
 		if theirs.Expect != c.own.Expect {
 			expect = append(expect, m.Name)
 		}
@@ -146,9 +142,6 @@ func (c *comparison) differences(self string, others []query.Member, now time.Ti
 	}
 	add("expect", expect, ofExpect, inExpect)
 	add("notify", notify, ofNotify, differs("notify", self, notify, ofNotify))
-	if c.own.Expect != "" {
-		add("version", older, dependence{}, spool.Waiting(spool.CodeConfiguration, "an older version without the setting expect runs on "+list(older), "upgrade all members, so that the alarms do not depend on which members run"))
-	}
 	return issues
 }
 

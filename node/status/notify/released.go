@@ -3,7 +3,6 @@ package notify
 import (
 	"regexp"
 	"strings"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -56,21 +55,10 @@ func (o observation) continues(stored Event) bool {
 	return renamed.Replace(stored.Reason) == renamed.Replace(o.Reason) || lastingText(stored.Reason) == lastingText(o.idReason)
 }
 
-// siteCause identifies the cause of a stuck site. An older site reports no code, so its remedy stands for the cause.
+// siteCause identifies the cause of a stuck site. A stored event may have no code, so its remedy stands for the cause.
 func (e Event) siteCause() string {
 	if e.Code == "" {
 		return e.Remedy
 	}
 	return spool.Condition{Code: e.Code, Detail: e.Detail}.Cause()
-}
-
-// leaderDelay is how long a member waits until it assumes that a leader of version 0.6.0 or older has sent an event. It
-// exceeds the longest delay by the rate limit.
-const leaderDelay = 2 * time.Minute
-
-// isSentByOlderLeader reports whether a leader of version 0.6.0 or older knows this kind of event. Such a leader sends
-// it without asking the other members.
-func (e Event) isSentByOlderLeader() bool {
-	kind := health.Kind(e.Kind)
-	return kind == health.KindExpect || kind == health.KindFleet || (kind == health.KindSite && e.Code != spool.CodeTokenExpiry)
 }

@@ -2,7 +2,6 @@ package notify
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"sync"
@@ -59,7 +58,6 @@ type turn struct {
 type poll struct {
 	position        int
 	isThrottled     bool            // a member that precedes this one waits for its rate limit
-	hasOlderLeader  bool            // the leader keeps no journal
 	alarmingAtPeers map[string]bool // by id
 }
 
@@ -89,11 +87,6 @@ func (w *webhook) takeTurn(ctx context.Context, now time.Time, st httpapi.Status
 			settled = append(settled, e)
 		case isRecovery && p.alarmingAtPeers[e.ID]:
 			tracked.entered = now
-		case p.hasOlderLeader && e.isSentByOlderLeader():
-			if now.Sub(tracked.entered) >= leaderDelay {
-				w.journal.record([]Event{e}, now)
-				settled = append(settled, e)
-			}
 		case now.Sub(tracked.entered) >= wait && now.Sub(w.turn.since) >= wait:
 			own = append(own, e)
 		}
@@ -122,10 +115,6 @@ func (w *webhook) pollPeers(ctx context.Context, now time.Time, leader string) p
 	p := poll{alarmingAtPeers: map[string]bool{}}
 	self := w.n.cfg.Node
 	for i, peer := range peers {
-		if errors.Is(errs[i], httpapi.ErrNotFound) {
-			p.hasOlderLeader = p.hasOlderLeader || peer.Name == leader
-			continue
-		}
 		if errs[i] == nil && !responses[i].HasWebhook {
 			continue
 		}

@@ -126,21 +126,3 @@ func TestRecoveryWaitsForAllMembers(t *testing.T) {
 		wantSenders(t, members, 10*time.Minute, "n1: recovered hub")
 	})
 }
-
-func TestOlderLeaderReportsOnlyWhatItKnows(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		members := newMembers(t, 2)
-		older := Peer{"old", func(context.Context, string) (httpapi.Notified, error) {
-			return httpapi.Notified{}, httpapi.ErrNotFound
-		}}
-		for _, f := range members {
-			f.with(func() {
-				f.peers, f.snapshot.Sites = append(f.peers, older), []httpapi.Site{site("a", spool.StatusStuck, false)}
-			})
-		}
-		setAll(members, "old", absentHub)
-		wantSenders(t, members, 10*time.Minute, "n1: warning hub")
-		setAll(members, "n2", absentHub)
-		wantSenders(t, members, 10*time.Minute)
-	})
-}

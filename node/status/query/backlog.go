@@ -180,7 +180,7 @@ func jobsOfNode(n httpapi.NodeSpools, cluster string) (jobs httpapi.Stage, gap s
 		isTarget := slices.ContainsFunc(s.Targets, func(t httpapi.Target) bool { return t.Cluster == cluster })
 		sends := isTarget || slices.Contains(s.Clusters, cluster)
 		if sends && !found {
-			gap = "has an outbox that is not open, or runs version 0.10.0 or earlier"
+			gap = "has an outbox that is not open"
 		}
 	}
 	return jobs, gap
@@ -194,7 +194,7 @@ func jobsOfSite(site httpapi.Site, cluster string) (jobs httpapi.Stage, gap stri
 	case found && site.Silent:
 		return jobs, "is silent, and counts as of its last report"
 	case !found && (hasQueue || hasUnattributedFiles):
-		return jobs, "does not report its jobs; that needs version 0.11.0 or later"
+		return jobs, "does not report its jobs for this cluster"
 	}
 	return jobs, ""
 }

@@ -19,18 +19,18 @@ func TestBacklogSaysWhenItIsPartial(t *testing.T) {
 		unfinished int
 		gap        string
 	}{
-		"two outboxes":            {member(sending, sending), 10, ""},
-		"unrelated older member":  {member(httpapi.Spool{Clusters: []string{"other"}}), 0, ""},
-		"older member":            {member(httpapi.Spool{Targets: []httpapi.Target{{Cluster: "work"}}}), 0, "0.10.0"},
-		"pending outbox":          {member(sending, httpapi.Spool{Clusters: []string{"work"}}), 5, "not open"},
-		"counting":                {member(httpapi.Spool{Stages: []httpapi.Stage{{Cluster: "work", AtLeast: true}}}, sending), 5, "not counted"},
-		"stopped member":          {httpapi.NodeSpools{Name: "n", Error: "the node is stopped"}, 0, "n: the node is stopped"},
-		"site":                    {site(httpapi.Site{Stages: jobs}), 5, ""},
-		"silent site":             {site(httpapi.Site{Stages: jobs, Silent: true}), 5, "silent"},
-		"silent worker":           {site(httpapi.Site{Silent: true}), 0, ""},
-		"older site":              {site(httpapi.Site{Sends: []httpapi.SiteQueue{{Cluster: "work"}}}), 0, "0.11.0"},
-		"older site without pool": {site(httpapi.Site{Backlog: 3}), 0, "0.11.0"},
-		"unrelated older site":    {site(httpapi.Site{Backlog: 3, Sends: []httpapi.SiteQueue{{Cluster: "other"}}}), 0, ""},
+		"two outboxes":          {member(sending, sending), 10, ""},
+		"unrelated member":      {member(httpapi.Spool{Clusters: []string{"other"}}), 0, ""},
+		"member without stages": {member(httpapi.Spool{Targets: []httpapi.Target{{Cluster: "work"}}}), 0, "not open"},
+		"pending outbox":        {member(sending, httpapi.Spool{Clusters: []string{"work"}}), 5, "not open"},
+		"counting":              {member(httpapi.Spool{Stages: []httpapi.Stage{{Cluster: "work", AtLeast: true}}}, sending), 5, "not counted"},
+		"stopped member":        {httpapi.NodeSpools{Name: "n", Error: "the node is stopped"}, 0, "n: the node is stopped"},
+		"site":                  {site(httpapi.Site{Stages: jobs}), 5, ""},
+		"silent site":           {site(httpapi.Site{Stages: jobs, Silent: true}), 5, "silent"},
+		"silent worker":         {site(httpapi.Site{Silent: true}), 0, ""},
+		"site without stages":   {site(httpapi.Site{Sends: []httpapi.SiteQueue{{Cluster: "work"}}}), 0, "does not report"},
+		"site without queues":   {site(httpapi.Site{Backlog: 3}), 0, "does not report"},
+		"unrelated site":        {site(httpapi.Site{Backlog: 3, Sends: []httpapi.SiteQueue{{Cluster: "other"}}}), 0, ""},
 	} {
 		got := backlogOf([]httpapi.NodeSpools{member(sending), tc.node}, "work")
 		hasCounts := got.Unfinished == 5+tc.unfinished && got.Failed == got.Unfinished/5

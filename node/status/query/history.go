@@ -5,10 +5,8 @@ import (
 	"container/heap"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -40,7 +38,6 @@ func (o *Overview) History(own HistoryReader) *History { return &History{own, o}
 // after the sequence has ended, and reports the nodes that failed.
 func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter.Seq[httpapi.Delivery], func() []httpapi.HistoryNode) {
 	var nodes []httpapi.HistoryNode // this node first
-	f, matches := withoutBraces(f)
 	all := func(yield func(httpapi.Delivery) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -64,8 +61,7 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 		for d := range mergeByTime(sources) {
 			isFiltered := oneIsEnough && d.RecordedBy != h.Name // by the server, which knows more names
 			d.Receiver = receiverOf(d, names, collectors)
-			isWanted := matches(d) && (isFiltered || isReceiver(d))
-			if !isWanted {
+			if !isFiltered && !isReceiver(d) {
 				continue
 			}
 			d.CollectorName = collectorNameOf(d, collectors)
@@ -81,19 +77,6 @@ func (h *History) Deliveries(ctx context.Context, f httpapi.HistoryFilter) (iter
 	}
 	return all, func() []httpapi.HistoryNode {
 		return sortByName(slices.Clone(nodes), func(n httpapi.HistoryNode) (name, id string) { return n.Name, n.NodeID })
-	}
-}
-
-// withoutBraces removes a pattern that has braces from a filter, and returns a function that applies it instead.
-// Version 0.5.0 takes braces literally, and would leave out its records without a gap.
-func withoutBraces(f httpapi.HistoryFilter) (_ httpapi.HistoryFilter, matches func(httpapi.Delivery) bool) {
-	var pattern spool.Pattern
-	if parsed, err := spool.ParsePattern(f.Match); err == nil && strings.Contains(f.Match, "{") {
-		pattern = parsed
-		f.Match = ""
-	}
-	return f, func(d httpapi.Delivery) bool {
-		return matchesEitherName(pattern, d.Name, d.PublishedAs)
 	}
 }
 
@@ -138,7 +121,7 @@ func (h *History) sources(
 			}
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime),
 				other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
-					page, err := historyPage(ctx, c, &f, after, limit)
+					page, err := c.HistoryPage(ctx, f, after, limit)
 					if err != nil || !isSite {
 						return page, err
 					}
@@ -288,9 +271,6 @@ func pagedSource(
 			d = page.Deliveries[0]
 			page.Deliveries = page.Deliveries[1:]
 			return d, true
-		}
-		if node.Missed > 0 && len(node.Gaps) == 0 { // version 0.4.0 reports no periods
-			addGap(node, fmt.Sprintf("failed to record events that may belong to the period (%d)", node.Missed))
 		}
 		return d, false
 	}

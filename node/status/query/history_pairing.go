@@ -46,7 +46,7 @@ func (p *pairing) add(d httpapi.Delivery, source int) {
 			}
 			p.waiting[key] = &d
 		}
-	} else if first := p.waiting[key]; first != nil && !lacksOutcome { // an older sender has retained nothing
+	} else if first := p.waiting[key]; first != nil && !lacksOutcome {
 		first.Retained = d.Retained
 		first.Outcome = d.Outcome
 		first.OutcomeTime = d.OutcomeTime

@@ -2,10 +2,7 @@ package query
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -39,7 +36,7 @@ func nodeFilter(word string, nodes map[string]string) func(name string) bool {
 	return func(name string) bool { return err == nil && name != "" && pattern.Matches(strings.ToLower(name)) }
 }
 
-// receiverOf returns the name of a delivery's receiver. The table supplies it if an older node has listed no
+// receiverOf returns the name of a delivery's receiver. The table supplies it if the record has no
 // receiver. It does so for a replaced device too, if the collector's id is derived from the node's name.
 // A configured id may have passed to a node of another name.
 func receiverOf(d httpapi.Delivery, nodes map[string]string, collectors httpapi.CollectorNames) string {
@@ -62,22 +59,6 @@ func collectorNameOf(d httpapi.Delivery, collectors httpapi.CollectorNames) stri
 		return httpapi.CollectorName(d.Cluster, d.Receiver)
 	}
 	return d.CollectorName // from the server of a client node
-}
-
-// historyPage fetches a page from another node. An older node rejects the filter To, so it is asked for all
-// records, which the merge filters. It also rejects the filter Outcome, and has no record that matches it.
-func historyPage(ctx context.Context, c *httpapi.Client, f *httpapi.HistoryFilter, after string, limit int) (httpapi.HistoryPage, error) {
-	page, err := c.HistoryPage(ctx, *f, after, limit)
-	switch p, ok := errors.AsType[*httpapi.Problem](err); {
-	case !ok || p.Status != http.StatusBadRequest:
-	case f.Outcome != "" && strings.Contains(p.Detail, "unknown parameter"):
-		page, err = c.HistoryPage(ctx, httpapi.HistoryFilter{}, "", 1)
-		return httpapi.HistoryPage{Node: httpapi.HistoryNode{Name: page.Node.Name, NodeID: page.Node.NodeID}}, err
-	case f.To != "":
-		f.To = ""
-		return c.HistoryPage(ctx, *f, after, limit)
-	}
-	return page, err
 }
 
 // receiversAmong returns the sites that the filter To may select.

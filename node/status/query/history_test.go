@@ -117,34 +117,6 @@ func TestSitesDoNotShrinkThePagesOfMembers(t *testing.T) {
 	}
 }
 
-func TestPatternWithBracesFindsTheRecordsOfAnOlderNode(t *testing.T) {
-	t.Parallel()
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var page httpapi.HistoryPage
-		if r.URL.Query().Get("match") == "" { // no name has braces
-			page.Deliveries = []httpapi.Delivery{{Name: "a.csv"}, {Name: "b.pdf"}, {Name: "c", PublishedAs: "c.txt"}}
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(page)
-	}))
-	defer server.Close()
-	client, err := httpapi.NewClient(server.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	o := New(Config{Network: collectingFleet(1), SiteClient: func(string) (*httpapi.Client, error) { return client, nil }})
-	h := o.History(HistoryReader{Name: "n1", NodeID: "n1", NodeNames: func() map[string]string { return nil }})
-	f := httpapi.HistoryFilter{Match: "*.{csv,txt}"}
-	ofSite, _ := h.Deliveries(t.Context(), f)
-	ofMember, _ := h.Members([]network.Other{{Name: "n2", NodeID: "n2", Client: client}})[1].Page(t.Context(), f, "")
-	for _, got := range [][]httpapi.Delivery{slices.Collect(ofSite), ofMember.Deliveries} {
-		if len(got) != 2 || got[0].Name != "a.csv" || got[1].Name != "c" {
-			t.Errorf("got %+v", got)
-		}
-	}
-}
-
 func record(second int64, seq uint64, collector string) httpapi.Delivery {
 	return httpapi.Delivery{Time: time.Unix(second, 0), Name: fmt.Sprint(seq, collector), ID: spool.ID{Epoch: 1, Seq: seq}.String(), Collector: collector}
 }
@@ -182,7 +154,7 @@ func TestNodeThatFailsBetweenPagesHasAGap(t *testing.T) {
 			t.Errorf("%d pages were fetched before the first delivery", fetched)
 		}
 	}
-	if node.Name != "n2" || node.Missed != 3 || !strings.Contains(node.Gap, "only a part of its history: did not respond") || !strings.Contains(node.Gap, "failed to record") {
+	if node.Name != "n2" || node.Missed != 3 || !strings.Contains(node.Gap, "only a part of its history: did not respond") {
 		t.Errorf("%+v", node)
 	}
 }

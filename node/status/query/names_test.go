@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/spool/message"
@@ -103,7 +101,10 @@ func TestRemediesInATraceSayWhereTheyRun(t *testing.T) {
 		"shop-1": "run `bucket-relay queue drop orders@gone --site shop-1`",
 		"shop-2": drop + " on shop-2",
 	} {
-		steps := []httpapi.Step{{Node: node, Remedy: drop}}
+		command := message.Run("queue drop", message.Queue("orders@gone"))
+		command.Forwardable = node == "shop-1"
+		detail := message.Detail{Node: node, Site: strings.HasPrefix(node, "shop"), Remedy: message.Format("run %s", command)}
+		steps := []httpapi.Step{{Node: node, Remedy: drop, Detail: &detail}}
 		for range 2 { // a client node receives the result of its server
 			if o.renderTrace(httpapi.Trace{Steps: steps}, sites); steps[0].Remedy != want {
 				t.Errorf("%s: got %q, want %q", node, steps[0].Remedy, want)
@@ -125,7 +126,7 @@ func TestHistoryByReceiverQueriesNoSite(t *testing.T) {
 
 func TestReceiverFilter(t *testing.T) {
 	n := shops(5)
-	d := httpapi.Delivery{Cluster: "prices", Collector: "p4"} // as an older member lists it
+	d := httpapi.Delivery{Cluster: "prices", Collector: "p4"}
 	d.Receiver = receiverOf(d, n.nodeNames(), n.overview(t).cfg.Viewer.Names())
 	for to, want := range map[string]bool{
 		"": true, "Shop-4": true, "shop-*": true, "id4": true, "p4": true, "prices@shop-4": true, "prices on shop-4": true,
@@ -147,24 +148,6 @@ func TestNodeIDSelectsOneDeviceOfASite(t *testing.T) {
 		if got := receiverFilter(to, nodes)(d); got != want {
 			t.Errorf("--to %s selects the new device: %t", to, got)
 		}
-	}
-}
-
-func TestOlderMemberIsAskedWithoutTheReceiver(t *testing.T) {
-	old := httptest.NewServer(admin.New(admin.Config{}, admin.Handlers{"GET /v1/history/page": func(w http.ResponseWriter, r *admin.Request) error {
-		if r.URL.Query().Has("to") {
-			return admin.BadQuery("unknown parameter")
-		}
-		return admin.WriteJSON(w, httpapi.HistoryPage{Deliveries: []httpapi.Delivery{{Name: "a"}}})
-	}}))
-	defer old.Close()
-	c, err := httpapi.NewClient(old.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if page, err := historyPage(t.Context(), c, &httpapi.HistoryFilter{To: "shop-4"}, "", 1); err != nil || len(page.Deliveries) != 1 {
-		t.Errorf("got %+v, %v", page, err)
 	}
 }
 

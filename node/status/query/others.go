@@ -74,8 +74,6 @@ func (resp response[T]) failure() string {
 	switch {
 	case resp.err == nil:
 		return ""
-	case errors.Is(resp.err, httpapi.ErrNotFound), errors.Is(resp.err, httpapi.ErrMethod):
-		return "runs an older version that does not support this request"
 	case rejected != nil && errors.Is(rejected, httpapi.ErrUnreachable): // from the gateway of a site
 		return "is unreachable: " + rejected.Detail
 	case rejected != nil && errors.Is(rejected, httpapi.ErrForbidden) && resp.NodeID == "": // only a client node's servers have no id
@@ -111,8 +109,8 @@ type Member struct {
 	Name, NodeID string
 	// Page returns a page of the member's own records.
 	Page func(ctx context.Context, f httpapi.HistoryFilter, after string) (_ httpapi.HistoryPage, failure string)
-	// Settings is nil for this node. It returns nil without a failure if the member's version is too old.
-	Settings func(ctx context.Context) (_ *httpapi.SharedSettings, failure string)
+	// Settings is nil for this node.
+	Settings func(ctx context.Context) (_ httpapi.SharedSettings, failure string)
 }
 
 // Members returns this node and then the given other members. It sends no request.
@@ -135,23 +133,18 @@ func remoteMember(other network.Other) Member {
 		Name:   other.Name,
 		NodeID: other.NodeID,
 		Page: func(ctx context.Context, f httpapi.HistoryFilter, after string) (httpapi.HistoryPage, string) {
-			f, matches := withoutBraces(f)
 			resp := queryOne(httpapi.WithResponseTime(ctx, pageResponseTime),
 				other, func(ctx context.Context, c *httpapi.Client) (httpapi.HistoryPage, error) {
 					return c.HistoryPage(ctx, f, after, httpapi.MaxHistoryPage)
 				})
-			resp.value.Deliveries = slices.DeleteFunc(resp.value.Deliveries, func(d httpapi.Delivery) bool { return !matches(d) })
 			return resp.value, resp.memberFailure()
 		},
-		Settings: func(ctx context.Context) (*httpapi.SharedSettings, string) {
+		Settings: func(ctx context.Context) (httpapi.SharedSettings, string) {
 			resp := queryOne(httpapi.WithResponseTime(ctx, queryTimeout),
 				other, func(ctx context.Context, c *httpapi.Client) (httpapi.SharedSettings, error) {
 					return c.SharedSettings(ctx)
 				})
-			if errors.Is(resp.err, httpapi.ErrNotFound) {
-				return nil, ""
-			}
-			return &resp.value, resp.memberFailure()
+			return resp.value, resp.memberFailure()
 		},
 	}
 }

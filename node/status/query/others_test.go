@@ -22,8 +22,6 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 			httpapi.WriteProblem(w, r, httpapi.ErrForbidden)
 		case "offline":
 			httpapi.WriteProblem(w, r, httpapi.ErrUnreachable)
-		default: // like an older version without this route
-			httpapi.WriteProblem(w, r, httpapi.ErrNotFound)
 		}
 	}))
 	defer server.Close()
@@ -32,7 +30,7 @@ func TestFailedQueriesAreExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for name, want := range map[string]string{"old": "older version", "refused": "rejected the request: ", "silent": "not respond in time", "offline": "is unreachable"} {
+	for name, want := range map[string]string{"refused": "rejected the request: ", "silent": "not respond in time", "offline": "is unreachable"} {
 		a := queryOne(t.Context(), network.Other{NodeID: "n", Client: c, Lost: true}, func(ctx context.Context, c *httpapi.Client) (httpapi.Trace, error) {
 			return c.Trace(ctx, name, true)
 		})

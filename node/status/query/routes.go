@@ -42,9 +42,6 @@ func (o *Overview) serveSpools(w http.ResponseWriter, r *admin.Request) error {
 		return err
 	}
 	all := o.cfg.Reporter.Spools()
-	if o.omitsSudo(r) {
-		o.cfg.Viewer.ForMembers().Spools(all.Spools)
-	}
 	all.Spools = withoutNilSlices(all.Spools)
 	o.describeCommands(r, o.cfg.NodeID, all.Spools)
 	if ofAll {
@@ -73,11 +70,6 @@ func (o *Overview) describeCommands(r *admin.Request, nodeID string, spools []ht
 		}
 		spools[i].Each = &counts
 	}
-}
-
-// omitsSudo reports whether a response needs [display.Viewer.ForMembers].
-func (o *Overview) omitsSudo(r *admin.Request) bool {
-	return o.cfg.Viewer.Place.Service && !o.cfg.IsClient && r.Authorize(httpapi.RightMember, "") == nil
 }
 
 // withoutNilSlices returns a copy of spools with empty slices instead of nil, so that the JSON has
@@ -118,12 +110,6 @@ func (o *Overview) serveTrace(w http.ResponseWriter, r *admin.Request) error {
 	found, err := o.Trace(r.Context(), httpapi.TraceQuery{Name: q.Get("name"), Local: local, Site: q.Get("site"), Before: before})
 	if err != nil {
 		return err
-	}
-	if local && o.omitsSudo(r) {
-		view := o.cfg.Viewer.ForMembers()
-		for i := range found.Steps {
-			view.Step(&found.Steps[i])
-		}
 	}
 	if found.Steps == nil {
 		found.Steps = []httpapi.Step{}

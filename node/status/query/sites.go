@@ -25,7 +25,7 @@ func withSiteSpools(all []httpapi.NodeSpools, sites []httpapi.Site) []httpapi.No
 		n := httpapi.NodeSpools{Name: s.Name, NodeID: s.NodeID, Spools: s.Spools, Site: &s}
 		s.Spools = nil // n.Site must not repeat n.Spools
 		if s.Version == "" {
-			n.Error = "runs an older version that sends no reports; run the command on its host"
+			n.Error = "has not sent a report yet; run the command on its host"
 		}
 		all = append(all, n)
 	}

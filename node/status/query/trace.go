@@ -37,7 +37,7 @@ func (o *Overview) Trace(ctx context.Context, q httpapi.TraceQuery) (httpapi.Tra
 }
 
 // traceBaseName searches the subdirectories for a name that no file has as its whole name. That search reads the
-// directories of all nodes, so it comes second. Other nodes get it as a pattern, which older versions understand too.
+// directories of all nodes, so it comes second. Other nodes get it as a pattern.
 func (o *Overview) traceBaseName(ctx context.Context, q httpapi.TraceQuery) (httpapi.Trace, error) {
 	deadline := time.Now().Add(traceTimeout)
 	found, err := o.traceName(ctx, q)

@@ -327,7 +327,7 @@ const (
 )
 
 var (
-	errNotAcknowledged = errors.New("the collector does not acknowledge processed files; on its node, set `acknowledge: processed` with `bucket-relay add --collect CLUSTER,processed`, after an upgrade if it lacks that command")
+	errNotAcknowledged = errors.New("the collector does not acknowledge processed files; on its node, set `acknowledge: processed` with `bucket-relay add --collect CLUSTER,processed`")
 	errNoOther         = errors.New("no other collector can take its place")
 	errOtherContent    = errors.New("the file has changed since it was sent")
 	errTooManyResends  = fmt.Errorf("it was already sent again %d times", maxResends)

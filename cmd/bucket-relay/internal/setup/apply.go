@@ -72,24 +72,14 @@ func (p Plan) InUse() (outboxes, inboxes []Spool) {
 	return outboxes, inboxes
 }
 
-// hasWritten reports whether a text begins with the plan's configuration. Versions before 0.7.0 recorded no default_dir.
+// hasWritten reports whether a text begins with the plan's configuration.
 func (p Plan) hasWritten(text string) bool {
-	released := p
-	released.IsDirChosen = false
-	beginsWith := func(q Plan) bool {
-		return strings.HasPrefix(withoutRecordSettings(text), withoutRecordSettings(q.configuration()))
-	}
-	return beginsWith(p) || beginsWith(released)
+	return strings.HasPrefix(withoutSendExisting(text), withoutSendExisting(p.configuration()))
 }
 
 // WithExistingKey returns the plan with the network key of an earlier run that wrote the same
 // configuration. If there was no such run, or the key is missing or unreadable, the plan is unchanged.
 func (p Plan) WithExistingKey() Plan {
-	released := p // the plan of a version before 0.7.0
-	released.FormsOnce = false
-	if !p.IsConfigured() && released.IsConfigured() {
-		p = released
-	}
 	if !p.IsMember() || !p.IsConfigured() {
 		return p
 	}

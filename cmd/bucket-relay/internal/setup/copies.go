@@ -63,13 +63,10 @@ func (p Plan) copyEntry(s Spool) []edit.Setting {
 	return append(entry, needsRecord())
 }
 
-// withoutRecordSettings removes sendExisting and needsRecord from the text of a configuration. Version 0.7.0 wrote
-// neither, and [Plan.hasWritten] must recognize its files too.
-func withoutRecordSettings(text string) string {
-	for _, s := range []edit.Setting{sendExisting(), needsRecord()} {
-		text = strings.ReplaceAll(text, "    "+s.String()+"\n", "")
-	}
-	return text
+// withoutSendExisting removes sendExisting from the text of a configuration. The setting records an answer, so
+// [Plan.hasWritten] must recognize the file of a repeated command with and without it.
+func withoutSendExisting(text string) string {
+	return strings.ReplaceAll(text, "    "+sendExisting().String()+"\n", "")
 }
 
 // addCopy adds a copied directory, or changes it. It changes no permissions there.

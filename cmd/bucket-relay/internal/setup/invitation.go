@@ -53,8 +53,6 @@ type Invitation struct {
 	// NetworkID identifies the network. It is empty for the first member.
 	NetworkID string `json:"network_id,omitempty"`
 
-	// Release 0.4.0 ignores the following fields.
-
 	// SendDirs and CollectDirs name directories for clusters in Send and Collect. The other clusters
 	// get their default directories.
 	SendDirs       []Spool `json:"send_dirs,omitempty"`
@@ -65,7 +63,7 @@ type Invitation struct {
 	// Fallbacks maps a server to its URLs by IP address, for a site that cannot resolve its host name.
 	Fallbacks map[string][]string `json:"fallbacks,omitempty"`
 
-	// Alarms has the alarms of the inviting member, for a new member. Releases up to 0.6.0 ignore it.
+	// Alarms has the alarms of the inviting member, for a new member.
 	Alarms Alarms `json:"alarms,omitzero"`
 }
 
@@ -126,7 +124,7 @@ func parseCompact(text string) (Invitation, error) {
 	}
 	decoder := json.NewDecoder(bytes.NewReader(raw))
 	if fields := raw[:max(0, len(raw)-len(keyring.InvitationChecksum(nil)))]; string(raw[len(fields):]) != keyring.InvitationChecksum(fields) {
-		// Release 0.4.0 writes no checksum. A wrong checksum is an unknown field, even if its name is damaged.
+		// An invitation of 0.4.0 has no checksum. A wrong checksum is an unknown field, even if its name is damaged.
 		decoder.DisallowUnknownFields()
 	}
 	var inv Invitation

@@ -21,7 +21,7 @@ func (p Plan) DefaultManagement(isDirChosen bool) (m Management, needsDir bool) 
 	managed := p
 	managed.Management = Managed
 	switch {
-	case p.Existing != Replace && p.IsConfigured() && !managed.IsConfigured(): // by an earlier version, or as in the next case
+	case p.Existing != Replace && p.IsConfigured() && !managed.IsConfigured(): // the existing file has no base directory
 		return Unmanaged, false
 	case !isDirChosen && !isStandard && !p.UsesDir(): // the caller may have no access to the default
 		return Unmanaged, true

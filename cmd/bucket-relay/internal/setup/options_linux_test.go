@@ -23,14 +23,6 @@ func TestManagedDirectoryGetsAnEntryOnlyForAValue(t *testing.T) {
 	}
 }
 
-func TestConfigurationWithoutDefaultDirCountsAsWritten(t *testing.T) {
-	p := Plan{Dir: "/data"}
-	released := p.configuration()
-	if p.IsDirChosen = true; p.configuration() == released || !p.hasWritten(released) {
-		t.Errorf("got\n%s", p.configuration())
-	}
-}
-
 func TestInvitationOfASiteHasNoAlarms(t *testing.T) {
 	p, _ := installedSite(t)
 	p.Alarms = AlarmsOf(config.Config{Notify: []config.Webhook{{URL: "https://chat.example.com/"}}})

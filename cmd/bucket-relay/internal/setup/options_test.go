@@ -100,8 +100,8 @@ func TestOptionsOfAnInbox(t *testing.T) {
 	})
 }
 
-// Release 0.6.0 accepts a new directory unless its last element has a comma.
-func TestReleasedPathWithACommaKeepsItsMeaning(t *testing.T) {
+// A new directory is accepted unless its last element has a comma.
+func TestPathWithACommaKeepsItsMeaning(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.Mkdir("present", 0o700); err != nil {
 		t.Fatal(err)

@@ -262,7 +262,7 @@ type Management int
 
 // The kinds of management.
 const (
-	// Unmanaged lists every directory in the configuration, as releases up to 0.4.0 did.
+	// Unmanaged lists every directory in the configuration.
 	Unmanaged Management = iota
 	// Managed names the base directory, and lists only the directories that the node would not derive.
 	Managed

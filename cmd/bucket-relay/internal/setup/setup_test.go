@@ -70,8 +70,7 @@ func TestInvitationSurvivesWrappedLines(t *testing.T) {
 	}
 }
 
-// Release 0.4.0 ignores options, and rejects every version but 1.
-func TestOnlyProcessedKeepsOlderVersionsFromJoining(t *testing.T) {
+func TestOnlyProcessedNeedsTheStrictFormat(t *testing.T) {
 	for option, version := range map[string]string{"replace": "1:", "by-sender": "1:", "processed": "2:"} {
 		want := sitePlan("").Invitation
 		want.Options = map[string][]string{"orders": {option}}

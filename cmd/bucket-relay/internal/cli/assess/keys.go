@@ -25,9 +25,8 @@ type keyHolders struct {
 	Missing []string `json:"missing,omitempty"`
 }
 
-// KeyStatusOf compares the network keys of the members, and chooses the next step. listed is false if the member
-// could not list the dependents of the old network keys.
-func KeyStatusOf(all httpapi.Members, dependents httpapi.KeyDependents, listed bool) (s KeyStatus) {
+// KeyStatusOf compares the network keys of the members, and chooses the next step.
+func KeyStatusOf(all httpapi.Members, dependents httpapi.KeyDependents) (s KeyStatus) {
 	s.KeyDependents = dependents
 	var members []httpapi.Member
 	for _, m := range all.Members {
@@ -68,12 +67,12 @@ func KeyStatusOf(all httpapi.Members, dependents httpapi.KeyDependents, listed b
 		}
 	}
 	s.Settled = len(s.Keys) == 1 && complete == 1 && len(s.Unknown) == 0
-	s.Next = s.nextStep(complete, listed)
+	s.Next = s.nextStep(complete)
 	return s
 }
 
 // nextStep returns the operator's next step. complete counts the network keys that all members have.
-func (s KeyStatus) nextStep(complete int, listed bool) string {
+func (s KeyStatus) nextStep(complete int) string {
 	has := func(states ...string) bool {
 		return slices.ContainsFunc(s.Sites, func(d httpapi.DependentSite) bool { return slices.Contains(states, d.State) })
 	}
@@ -95,13 +94,9 @@ func (s KeyStatus) nextStep(complete int, listed bool) string {
 			"if the old network key is still secret, you can instead put it back with 'bucket-relay key add FILE' and run 'bucket-relay key carry --before now'"
 	case s.Settled:
 		return "nothing to do; all nodes have only this network key; if it is new, run 'bucket-relay backup save FILE'"
-	case !listed:
-		return keep + "upgrade the members; this member cannot list the sites and tokens that depend on it"
 	case has(httpapi.CarryUnapproved):
 		return "run 'bucket-relay key carry --before TIME', with a time at which the old network key was still secret; " +
 			"a device that you leave out is locked out when that key is removed"
-	case has(httpapi.CarryUpgrade):
-		return keep + "upgrade the sites that are too old"
 	case has(httpapi.CarryUnnamed) || len(s.Tokens) > 0:
 		return keep + "replace the tokens that 'bucket-relay key status' lists"
 	case has(httpapi.CarryApproved, httpapi.CarryUnsaved):

@@ -16,7 +16,7 @@ import (
 // LoadCatalog returns the names of the collectors in a node's table. They have no names in a static network, where
 // commands show and accept only ids.
 func LoadCatalog(ctx context.Context, node *httpapi.Client) httpapi.Catalog {
-	nodes := NodeNames(ctx, node)        // the table of an older member has no names
+	nodes := NodeNames(ctx, node)        // a site's table lacks some names
 	table, _ := node.Clusters(ctx, 0, 0) // the command's own request reports a failure
 	if len(nodes) == 0 && len(table.NodeNames()) == 0 {
 		return httpapi.Catalog{}
@@ -41,7 +41,7 @@ func FindCollector(ctx context.Context, node *httpapi.Client, arg string) (httpa
 	if !isResponse {
 		return found, err
 	}
-	// The node is too old to resolve names, or has no table.
+	// The node has no table.
 	known := LoadCatalog(ctx, node)
 	if p.Status == http.StatusServiceUnavailable && len(known.Registered) > 0 { // the catalog cannot detect a contested name
 		return found, err

@@ -37,21 +37,7 @@ func selectQueues(ctx context.Context, c *httpapi.Client, site, outbox, name str
 		return list, fmt.Errorf("the node knows no member or site %q that can list its queues; run the command on a member, where %s lists the sites",
 			site, cli.Suggest("sites"))
 	}
-	if errors.Is(err, httpapi.ErrNotFound) {
-		return list, errors.New("the node runs an older version that has no queues; use " + cli.Suggest("spools") + " to see its undelivered files")
-	}
-	if err != nil || list.Selected {
-		return list, err
-	}
-	var known httpapi.Catalog // the node is too old to select queues
-	if name != "" {
-		known = LoadCatalog(ctx, c)
-	}
-	list.Queues, err = known.SelectQueues(name, outbox, list.Queues)
-	if err != nil {
-		return list, cli.Usage(err)
-	}
-	return list, nil
+	return list, err
 }
 
 // FindQueue finds a queue by its full name, its cluster, or the id or name of its collector. site and outbox
@@ -72,14 +58,6 @@ func FindQueue(ctx context.Context, call *cli.Call, site, outbox, name string) (
 			len(found), console.Printable(httpapi.ShortName(found[0].Label())), console.Printable(found[0].Spool)))
 	}
 	return found[0], nil
-}
-
-// NamesOfQueues returns the full names of queues.
-func NamesOfQueues(list httpapi.QueueList) (names []string) {
-	for _, q := range list.Queues {
-		names = append(names, q.Queue)
-	}
-	return names
 }
 
 // MoveTarget resolves the value of --to to a queue name, and returns the label for that queue.

@@ -60,8 +60,6 @@ func describeDependent(c *cli.Call, s httpapi.DependentSite) string {
 			return "approved, but silent; it has not fetched its new token"
 		}
 		return "approved, but has not fetched its new token yet"
-	case httpapi.CarryUpgrade:
-		return "too old to follow a new network key; upgrade bucket-relay there"
 	case httpapi.CarryUnsaved:
 		return "has not stored its new token; if this lasts, check the disk of its data_dir"
 	case httpapi.CarryUnnamed:

@@ -110,5 +110,5 @@ func AddUnprotected(t *console.Table, u httpapi.Unprotected) {
 	if len(u.Senders) > 0 {
 		text += ", such as " + strings.Join(u.Senders, ", ")
 	}
-	t.AddNote(text + " (curl, send, versions before 0.5.0 and outboxes with max_age)")
+	t.AddNote(text + " (curl, send and outboxes with max_age)")
 }

@@ -49,7 +49,7 @@ Use 'bucket-relay sites revoke' for such a device.`,
 		}
 		done, err := carrySites(ctx, c.Node, httpapi.KeyCarry{Before: at, Sites: c.Args, DryRun: *dryRun})
 		if errors.Is(err, httpapi.ErrNotFound) && len(c.Args) == 0 {
-			err = fmt.Errorf("%w; this command needs members of version 0.6.0 or later that have a network key", err)
+			err = fmt.Errorf("%w; this command needs members that have a network key", err)
 		}
 		return cli.FailUnless(len(done.Rejected) == 0,
 			cli.Show(c, done, err, func(w io.Writer, done httpapi.KeyCarried) { printCarried(c, w, done) }))
@@ -88,11 +88,7 @@ func printCarried(c *cli.Call, w io.Writer, done httpapi.KeyCarried) {
 	}
 	fmt.Fprintf(w, "%s %s for the network key %s\n", verb, console.Count(len(done.Approved), "site", "sites"), done.Key)
 	for _, s := range done.Approved {
-		note := ""
-		if s.State == httpapi.CarryUpgrade {
-			note = ": follows after you upgrade bucket-relay there"
-		}
-		fmt.Fprintf(w, "  site %s%s\n", console.Printable(s.Name), note)
+		fmt.Fprintf(w, "  site %s\n", console.Printable(s.Name))
 	}
 	if len(done.Rejected) > 0 {
 		fmt.Fprintln(w, "not approved:")

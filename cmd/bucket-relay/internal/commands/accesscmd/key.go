@@ -64,10 +64,10 @@ have the same single key.`,
 			return err
 		}
 		dependents, err := c.Node.KeyDependents(ctx)
-		if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // an older member, or one without a network key
+		if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // the member has no network key
 			return err
 		}
-		status := assess.KeyStatusOf(members, dependents, err == nil)
+		status := assess.KeyStatusOf(members, dependents)
 		return cli.FailUnless(status.Settled, cli.Show(c, status, nil, func(w io.Writer, s assess.KeyStatus) { printKeyStatus(c, w, s) }))
 	})
 }

@@ -55,10 +55,7 @@ Give at least one scope:
   --admin             do everything except join the network as a member
 
 Scopes can be combined, and --send and --collect can be repeated. The cluster
-name '*' matches all clusters.
-
-All members must run a version that supports tokens. After the first token is
-created, no member can be downgraded to a version without that support.`,
+name '*' matches all clusters.`,
 		Example: `  TOKEN=$(sudo bucket-relay token new --send files --expires 365d)
   (umask 077; sudo bucket-relay token new --collect files > client.token)
   sudo bucket-relay token new --send '*' --collect files
@@ -198,7 +195,7 @@ nodes keep in their data directories for local commands.`,
 		if err != nil {
 			return err
 		}
-		sites, _ := c.Node.Sites(ctx) // an older member lists no sites
+		sites, _ := c.Node.Sites(ctx) // a static network has no sites
 		return cli.Show(c, newTokensReport(all, sites.Sites), nil, func(w io.Writer, all tokensReport) {
 			printTokens(w, all, lookup.LoadCatalog(ctx, c.Node))
 		})

@@ -166,10 +166,7 @@ func record(ctx context.Context, member *httpapi.Client, a backup.Archive, cfg c
 	if err != nil {
 		return err
 	}
-	if err := member.RecordBackup(ctx, described); !errors.Is(err, httpapi.ErrNotFound) { // an older member keeps no record
-		return err
-	}
-	return nil
+	return member.RecordBackup(ctx, described)
 }
 
 // findSource checks that a configuration belongs to the member, and takes the member's snapshot.

@@ -120,7 +120,7 @@ distributed among the cluster's inboxes:
 A file is in doubt if its inbox may have published it but sent no receipt. In
 modes one and key, the file goes to another inbox after --failover-after,
 flagged as a possible duplicate. With '--failover-after never', it waits for its
-inbox. Nodes of older versions treat never as 7 days.
+inbox.
 
 Settings that you omit keep their values. Run the command on any member, not on
 a site. The change applies to the whole network. Files that are already queued

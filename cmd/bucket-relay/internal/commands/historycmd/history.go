@@ -113,7 +113,7 @@ func (o *historyFlags) run(ctx context.Context, c *cli.Call) error {
 	})
 	if err != nil {
 		_ = table.flush() // the first error says why the list is incomplete
-		return explainOlderNode(err)
+		return err
 	}
 	err = out.End(nodes)
 	if isEmpty && f.Cluster != "" {
@@ -168,19 +168,6 @@ func (o *historyFlags) writer(c *cli.Call, table *historyTable) (httpapi.History
 		return httpapi.NewHistoryCSV(c.Stdout), nil
 	}
 	return table, nil
-}
-
-// explainOlderNode replaces the error of a node that lacks the history or one of its filters.
-func explainOlderNode(err error) error {
-	if errors.Is(err, httpapi.ErrNotFound) {
-		return errors.New("the node runs an older version that cannot list its history; use --addr to query a newer node")
-	}
-	for _, filter := range []string{"to", "outcome"} {
-		if p, ok := errors.AsType[*httpapi.Problem](err); ok && strings.Contains(p.Detail, "unknown parameter "+strconv.Quote(filter)) {
-			return fmt.Errorf("the node runs an older version that has no filter --%s; use --addr to query a newer node", filter)
-		}
-	}
-	return err
 }
 
 // warnOfUnknownCluster points out a likely typo. An unknown cluster is no error, because the history

@@ -19,7 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // exitSearchFailed is the exit code of a trace that could not search, as in grep.
@@ -96,9 +95,6 @@ a file would be sent, use 'bucket-relay route'.`,
 		}
 		found, err := searchPath(ctx, c, q)
 		printIncomplete(c, found)
-		if errors.Is(err, httpapi.ErrNotFound) {
-			err = errors.New("the node runs an older version that keeps no history; use --addr to query a newer node")
-		}
 		if err = cli.Show(c, found, err, func(w io.Writer, found httpapi.Trace) { printTrace(w, found, *site, *wide) }); err != nil {
 			return cli.WithExitCode(err, exitSearchFailed)
 		}
@@ -212,11 +208,6 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 		if filepath.IsAbs(c.Args[0]) {
 			fmt.Fprintln(c.Stderr, "a path must name a file in an outbox, a copied directory or an inbox; for any other file, give its name below the outbox or inbox")
 		}
-		searchedSubdirectories := slices.ContainsFunc(found.Nodes, func(n httpapi.TracedNode) bool { return n.Pattern })
-		if isBaseName(c.Args[0]) && !searchedSubdirectories { // the node runs an older version
-			pattern := console.Printable(message.ShellWord("*" + c.Args[0]))
-			fmt.Fprintln(c.Stderr, "if the file is in a subdirectory, give its path, or search all subdirectories with the pattern "+pattern)
-		}
 		if _, err := spool.ParsePattern(c.Args[0]); err != nil && spool.HasWildcards(c.Args[0]) {
 			fmt.Fprintf(c.Stderr, "only this exact name was searched for, because %v\n", err)
 		}
@@ -245,12 +236,6 @@ func printTraceGaps(c *cli.Call, found httpapi.Trace) {
 			printf("has older events that are not shown")
 		}
 	}
-}
-
-// isBaseName reports whether an argument is neither a path, a pattern nor an id.
-func isBaseName(arg string) bool {
-	_, err := spool.ParseID(arg)
-	return err != nil && !strings.ContainsAny(arg, `/\`) && !spool.HasWildcards(arg)
 }
 
 // onlyOwnEvents is the note on a node that may not query the other nodes.

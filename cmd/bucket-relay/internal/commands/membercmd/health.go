@@ -3,7 +3,6 @@ package membercmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -65,16 +64,13 @@ type healthReport struct {
 func completeHealth(ctx context.Context, c *cli.Call, h httpapi.Health) healthReport {
 	r := healthReport{Health: h, unlisted: unlistedWarnings(h)}
 	all, err := c.Node.ProblemsOfAll(ctx)
-	switch {
-	case err != nil && !errors.Is(err, httpapi.ErrNotFound):
+	if err != nil {
 		fmt.Fprintln(c.Stderr, "warning: cannot list the problems of the other nodes: "+cli.Explain(err))
-	case len(all.Nodes) > 0:
-		r.Problems = all.Problems
-		r.Surveyed = all.Nodes
-		r.Unfinished = all.Unfinished
-	case len(h.Nodes) > 1:
-		fmt.Fprintln(c.Stderr, "the problems of the other nodes are not shown: this member runs an older version that cannot query them")
+		return r
 	}
+	r.Problems = all.Problems
+	r.Surveyed = all.Nodes
+	r.Unfinished = all.Unfinished
 	return r
 }
 
@@ -139,29 +135,14 @@ func verdictText(nodes []httpapi.NodeHealth) string {
 	return "not healthy: " + console.Count(down, "member is", "members are") + " down"
 }
 
-// unlistedWarnings returns a line for each warning that a member's list of problems lacks. Those explain a missing leader,
-// or come from a member of version 0.6.0 or older, which has no list.
+// unlistedWarnings returns a line for each warning that a member's list of problems lacks. Those explain a missing leader.
 func unlistedWarnings(h httpapi.Health) (lines []string) {
-	if h.Problems == nil {
-		for _, group := range h.DependentSites {
-			lines = append(lines, "warning: "+firstNames(group.Sites)+": "+group.Note())
-		}
-	}
 	for _, text := range h.Warnings {
 		if !slices.ContainsFunc(h.Problems, func(p httpapi.ListedProblem) bool { return p.Sentence() == text }) {
 			lines = append(lines, "warning: "+text)
 		}
 	}
 	return lines
-}
-
-// firstNames lists the first few names, and counts the others.
-func firstNames(names []string) string {
-	const most = 10
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", firstNames(names[:most]), len(names)-most)
-	}
-	return console.Printable(strings.Join(names, ", "))
 }
 
 // toleranceText describes how many nodes can fail before the network loses its quorum.

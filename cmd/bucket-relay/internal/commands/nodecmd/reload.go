@@ -102,8 +102,7 @@ func reloadWithConsent(ctx context.Context, c *cli.Call, yes bool) (httpapi.Relo
 	return c.Node.ReloadWith(ctx, httpapi.ReloadRequest{AllowLockout: true})
 }
 
-// nameSpools renders the lines about outboxes and inboxes again, with names instead of paths. Version 0.6.0 and older
-// send no structure, so their lines keep the paths.
+// nameSpools renders the lines about outboxes and inboxes again, with names instead of paths.
 func nameSpools(lines []string, structures httpapi.Structures, spools []httpapi.Spool) {
 	names := map[message.Subject]string{}
 	for _, s := range spools {

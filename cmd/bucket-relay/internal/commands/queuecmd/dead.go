@@ -420,31 +420,17 @@ func workersFlag(cmd *cobra.Command) *bool {
 
 func listerFor(atWorkers bool) deadLister {
 	if atWorkers {
-		return listFailed
+		return (*httpapi.Client).ListFailed
 	}
 	return (*httpapi.Client).ListDead
 }
 
-func listFailed(c *httpapi.Client, ctx context.Context, f httpapi.DeadFilter, after string, limit int) (httpapi.DeadList, error) {
-	list, err := c.ListFailed(ctx, f, after, limit)
-	return list, explainMissingRoute(err, "--workers")
-}
-
 // request changes the dead letters or the failed files that match a filter.
 func (d *deadChange) request(ctx context.Context, c *httpapi.Client, f httpapi.DeadFilter, atWorkers bool) (httpapi.DeadChanged, error) {
-	if !atWorkers {
-		return d.act(c, ctx, f)
+	if atWorkers {
+		return d.actAtWorkers(c, ctx, f)
 	}
-	done, err := d.actAtWorkers(c, ctx, f)
-	return done, explainMissingRoute(err, "--workers")
-}
-
-// explainMissingRoute explains the error of a node that may lack the route for a flag.
-func explainMissingRoute(err error, flag string) error {
-	if errors.Is(err, httpapi.ErrNotFound) {
-		return fmt.Errorf("%w; %s needs a node of version 0.11.0 or later", err, flag)
-	}
-	return err
+	return d.act(c, ctx, f)
 }
 
 func printFailed(w io.Writer, list deadList, node string, filtered, wide bool) {

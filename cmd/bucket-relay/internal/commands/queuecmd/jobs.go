@@ -24,8 +24,7 @@ job is a file for 'work', or for 'each' in an inbox with the option 'worker' or
 
 ATTEMPT includes the attempts at earlier workers. LAST OUTPUT is the last line
 that the command has printed. Like an error text, it needs a token with the
-scope admin, and 'each' on a site sends it only with --send-errors. A worker of
-version 0.11.0 reports only which jobs are running.
+scope admin, and 'each' on a site sends it only with --send-errors.
 
 'bucket-relay dead ls --workers' lists the failed jobs, and
 'bucket-relay queue drop CLUSTER --cancel --running' ends the running ones.`,

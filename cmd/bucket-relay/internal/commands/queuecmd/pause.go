@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
@@ -70,13 +68,10 @@ such as shop-4, selects all its inboxes.`,
 		}
 		known := lookup.LoadCatalog(ctx, c.Node)
 		paused, err := c.Node.At(*node).PauseAll(ctx, change)
-		if errors.Is(err, httpapi.ErrNotFound) {
-			paused, err = pauseByID(ctx, c, *node, known, change)
-		}
 		if err != nil {
 			return err
 		}
-		return showPauses(ctx, c, *node, known, paused)
+		return showPauses(c, known, paused)
 	})
 }
 
@@ -90,50 +85,14 @@ func checkPauseArgs(kind, name string) error {
 	return nil
 }
 
-// pauseByID resolves the name for a node of version 0.8.0 or older, which accepts only ids.
-func pauseByID(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, change httpapi.PauseChange) (httpapi.Paused, error) {
-	list, _ := lookup.Queues(ctx, c.Node, node, "") // the request for the pause reports a failure
-	known.CollectorNames = known.WithNamesOf(list.Queues)
-	names, err := known.PauseNames(change.Kind, change.Name, lookup.NamesOfQueues(list), targetQueues(ctx, c, node))
-	if err != nil {
-		return httpapi.Paused{}, err
-	}
-	var all []httpapi.Pause
-	for _, name := range names {
-		change.Name = name
-		p, err := c.Node.At(node).Pause(httpapi.WithResolvedIDs(ctx), change)
-		if err != nil {
-			return httpapi.Paused{}, err
-		}
-		all = append(all, p)
-	}
-	return httpapi.Paused{Pause: all[0], Others: all[1:]}, nil
-}
-
-// targetQueues lists the queues of the collectors that the rules can select, even if they have had no files. It returns
-// nil for another node.
-func targetQueues(ctx context.Context, c *cli.Call, node string) (names []string) {
-	if node != "" {
-		return nil
-	}
-	all, _ := c.Node.Spools(ctx) // the request for the pause reports a failure
-	for _, s := range all.Spools {
-		for _, t := range s.Targets {
-			names = append(names, httpapi.QueueName(t.Cluster, t.Collector))
-		}
-	}
-	return names
-}
-
 // showPauses prints the new pauses and their effect.
-func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, paused httpapi.Paused) error {
-	warning := cmp.Or(paused.Warning, olderNodeWarning(ctx, c, node, known, paused.Pause))
+func showPauses(c *cli.Call, known httpapi.Catalog, paused httpapi.Paused) error {
 	err := cli.Show(c, paused, nil, func(w io.Writer, paused httpapi.Paused) {
 		for _, p := range paused.All() {
 			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", view.PauseKind(p.Kind), pauseLabel(known, p), p)))
 		}
 		switch {
-		case warning != "":
+		case paused.Warning != "":
 		case paused.Inbox:
 			fmt.Fprintln(w, "all senders keep their files or use other inboxes")
 		case paused.Kind == httpapi.PauseOutbox:
@@ -142,22 +101,10 @@ func showPauses(ctx context.Context, c *cli.Call, node string, known httpapi.Cat
 			fmt.Fprintln(w, "new files are still queued; other nodes are not affected")
 		}
 	})
-	if warning != "" {
-		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(warning))
+	if paused.Warning != "" {
+		fmt.Fprintf(c.Stderr, "warning: %s\n", console.Printable(paused.Warning))
 	}
 	return err
-}
-
-// olderNodeWarning returns the warning that a node of version 0.8.0 or older omits, or "".
-func olderNodeWarning(ctx context.Context, c *cli.Call, node string, known httpapi.Catalog, p httpapi.Pause) string {
-	if node == "" {
-		return assess.PauseWarning(ctx, c.Node, p, pauseLabel(known, p))
-	}
-	hasInbox := p.Kind == httpapi.PauseCollector && strings.EqualFold(known.Node(p.Name), node)
-	if hasInbox && !p.Inbox {
-		return "the inbox still accepts the files of other nodes, because " + node + " runs an older version; run the command on each sending node"
-	}
-	return ""
 }
 
 // pauseLabel returns the name under which messages show a pause.
@@ -191,15 +138,12 @@ sites. An inbox that is not listed yet then misses the outbox's files.`,
 			return err
 		}
 		known := lookup.LoadCatalog(ctx, c.Node)
-		pauses := possiblePauses(ctx, c, *node, &known)
+		pauses := activePauses(ctx, c, *node, &known)
 		ids, err := known.ResumeNames(kind, name, pauses) // for the output, because the response has no body
 		if err != nil {
 			return err
 		}
 		err = c.Node.At(*node).Resume(ctx, kind, name)
-		if errors.Is(err, httpapi.ErrNotFound) && ids[0] != name {
-			ids, err = resumeByID(ctx, c.Node.At(*node), kind, ids)
-		}
 		if errors.Is(err, httpapi.ErrNotFound) && *node == "" && kind == httpapi.PauseCollector {
 			return fmt.Errorf("%w; to end a pause of another node, run the command there or add --node", err)
 		}
@@ -225,43 +169,16 @@ func warnIfStillPaused(ctx context.Context, c *cli.Call, node, kind string, ids 
 	}
 }
 
-// possiblePauses returns the pauses of the node, and adds the names of their removed collectors to known. An older member
-// cannot get the pauses of another node, so each queue of that node then counts as paused.
-func possiblePauses(ctx context.Context, c *cli.Call, node string, known *httpapi.Catalog) (pauses []httpapi.Pause) {
+// activePauses returns the pauses of the node, and adds the names of their removed collectors to known.
+func activePauses(ctx context.Context, c *cli.Call, node string, known *httpapi.Catalog) []httpapi.Pause {
+	status, _ := c.Node.NodeStatus(ctx, node) // the command's own request reports a failure
 	var queues []httpapi.Queue
-	if status, err := c.Node.NodeStatus(ctx, node); err == nil {
-		pauses = status.Pauses
-		for _, p := range pauses {
-			cluster, _ := httpapi.CutCollectorArgument(p.CollectorName)
-			queues = append(queues, httpapi.Queue{Queue: httpapi.InCluster(cluster, p.Name), CollectorName: p.CollectorName})
-		}
-	} else {
-		list, _ := lookup.Queues(ctx, c.Node, node, "") // the command's own request reports a failure
-		queues = list.Queues
-		for _, q := range queues {
-			pauses = append(pauses, httpapi.Pause{Kind: httpapi.PauseQueue, Name: q.Queue},
-				httpapi.Pause{Kind: httpapi.PauseCollector, Name: q.Collector})
-		}
+	for _, p := range status.Pauses {
+		cluster, _ := httpapi.CutCollectorArgument(p.CollectorName)
+		queues = append(queues, httpapi.Queue{Queue: httpapi.InCluster(cluster, p.Name), CollectorName: p.CollectorName})
 	}
 	known.CollectorNames = known.WithNamesOf(queues)
-	return pauses
-}
-
-// resumeByID ends pauses on a node of version 0.8.0 or older, which accepts only ids. It returns the ids that were
-// paused, and ErrNotFound only if none was.
-func resumeByID(ctx context.Context, node *httpapi.Client, kind string, ids []string) (resumed []string, err error) {
-	for _, id := range ids {
-		err = node.Resume(httpapi.WithResolvedIDs(ctx), kind, id)
-		if err == nil {
-			resumed = append(resumed, id)
-		} else if !errors.Is(err, httpapi.ErrNotFound) {
-			return nil, err
-		}
-	}
-	if len(resumed) == 0 {
-		return nil, err
-	}
-	return resumed, nil
+	return status.Pauses
 }
 
 // showResumed prints the ended pauses. The JSON output has the first id in resumed, and any further ids in others.

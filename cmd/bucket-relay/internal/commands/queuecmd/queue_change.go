@@ -293,7 +293,7 @@ before that. The exit code is 1 if waiting files remain.
 
 With --running, the workers also terminate the running attempts, and publish
 none of their results. A job whose command has already succeeded still finishes.
-The exit code is 1 if an attempt cannot be ended, as at version 0.11.0.`
+The exit code is 1 if an attempt cannot be ended.`
 
 // cancelFlags are the flags with which queue drop cancels the jobs for a cluster.
 type cancelFlags struct {
@@ -321,11 +321,8 @@ func (q *queueChange) cancel(ctx context.Context, c *cli.Call, req httpapi.Withd
 	req.DryRun = isDryRun || !q.confirmed
 	node := c.Node.QueuesAt(q.node)
 	done, err := node.Withdraw(ctx, req)
-	if req.Running && errors.Is(err, httpapi.ErrBadBody) {
-		return fmt.Errorf("%w; --running needs a node of version 0.12.0 or later", err)
-	}
 	if err != nil {
-		return explainMissingRoute(err, "--cancel")
+		return err
 	}
 	if req.DryRun && !isDryRun && done.Files() > 0 {
 		what := fmt.Sprintf("drop %s for cluster %s on %s",

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -83,10 +82,6 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 	r.Spool = *o.outbox
 	r.DryRun = true
 	found, err := c.Node.Resend(ctx, r, nil)
-	// Only the detail distinguishes the missing route of an older node from a missing outbox.
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound && strings.Contains(p.Detail, `"/v1/resend"`) {
-		return errors.New("the node runs an older version that cannot resend files; upgrade it, and its existing archive can then be resent")
-	}
 	if err != nil {
 		return err
 	}

@@ -225,9 +225,6 @@ func (f *changeFlags) apply(
 
 // isAboutInbox reports whether a failure of a reload concerns the inbox at path.
 func isAboutInbox(done httpapi.Reloaded, failure, path string) bool {
-	if len(done.Structures) == 0 {
-		return isAboutInboxInReleased(failure, path)
-	}
 	return done.Structures.Text(failure).Has(message.InboxDir(path))
 }
 

@@ -39,7 +39,6 @@ clusters or options later, use 'bucket-relay sites set'.
 
 ` + cli.SendOptionsHelp + `
 ` + cli.InboxOptionsHelp + `
-With processed, a machine that runs version 0.4.0 rejects the invitation.
 
 A site connects to two of the members, at their advertised addresses. If it must
 use other addresses, such as public DNS names, give them with --server.
@@ -245,13 +244,6 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 	chooseSiteServers(c, &inv, members)
 	noteUsedName(ctx, c, inv.Name)
 	token, err := c.Node.NewToken(ctx, req)
-	err = cli.ExplainSendOptions(err, c.Node, req.SendOptions)
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // release 0.4.0; join applies the options
-		token, err = c.Node.NewToken(ctx, httpapi.TokenRequest{Scopes: req.Scopes, Valid: req.Valid, Site: req.Site})
-	}
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // it does not know the field site
-		return fmt.Errorf("the member at %s runs an older version that cannot invite sites; upgrade the members first", c.Node.Addr())
-	}
 	if err != nil {
 		return err
 	}
@@ -315,9 +307,6 @@ func describeInvitation(c *cli.Call, inv setup.Invitation, req httpapi.TokenRequ
 		return
 	}
 	fmt.Fprintf(c.Stderr, "That permission ends at %s.\n", token.Expires.Local().Format(view.ExpiryLayout))
-	if req.Renew {
-		fmt.Fprintf(c.Stderr, "note: a member is too old to renew tokens; after its upgrade, run %s\n", c.Suggest("sites", "set", inv.Name, "--renew"))
-	}
 }
 
 // noteUsedName points to --replace if a site or a valid invitation already has the name. It prints nothing if

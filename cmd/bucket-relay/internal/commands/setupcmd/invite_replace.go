@@ -67,7 +67,7 @@ func inviteReplacement(
 ) error {
 	result, err := c.Node.ReplaceSite(ctx, inv.Name, req)
 	if err != nil {
-		return explainReplacement(ctx, c, inv.Name, cli.ExplainSendOptions(err, c.Node, req.SendOptions))
+		return explainReplacement(c, inv.Name, err)
 	}
 	name, scopes := result.Old.Name, result.Request.Scopes
 	if req.DryRun {
@@ -107,21 +107,14 @@ func inviteReplacement(
 	if len(inv.Collect) > 0 {
 		fmt.Fprintln(c.Stderr, "note: the network does not record a site's own directories; if the old device had any, repeat them, as in --collect CLUSTER=DIRECTORY")
 	}
-	if result.Token.Site == "" {
-		fmt.Fprintf(c.Stderr, "note: a member is too old to record this invitation's name; to cancel it before it is used, run %s\n",
-			c.Suggest("token", "revoke", result.Token.ID))
-	}
 	fmt.Fprintln(c.Stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
 	return cli.Show(c, out, nil, printInvited)
 }
 
-// explainReplacement distinguishes an unknown site from a member that lacks the route.
-func explainReplacement(ctx context.Context, c *cli.Call, name string, err error) error {
+// explainReplacement adds a remedy to the error for an unknown site.
+func explainReplacement(c *cli.Call, name string, err error) error {
 	if !errors.Is(err, httpapi.ErrNotFound) {
 		return err
-	}
-	if _, err := c.Node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: []string{name}, DryRun: true}); errors.Is(err, httpapi.ErrMethod) {
-		return fmt.Errorf("the member at %s runs an older version that cannot replace sites; upgrade the members first", c.Node.Addr())
 	}
 	return fmt.Errorf("the network has no site %q; to invite a new site, omit --replace, as in %s; %s lists the sites",
 		name, c.Suggest("invite", name, "--send", "CLUSTER"), c.Suggest("sites"))

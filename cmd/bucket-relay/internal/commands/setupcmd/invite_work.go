@@ -45,12 +45,8 @@ func (o *inviteFlags) inviteWorkers(ctx context.Context, c *cli.Call, valid time
 		Servers:        inv.Servers,
 	}
 	token, err := c.Node.NewToken(ctx, req)
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Code == "bad-body" { // releases up to 0.11.0 do not record the servers
-		req.Servers = nil
-		token, err = c.Node.NewToken(ctx, req)
-	}
 	if err != nil {
-		return explainOlderMember(ctx, c, err)
+		return err
 	}
 	if err := createPool(ctx, c, o.work); err != nil {
 		return err
@@ -118,18 +114,6 @@ func checkNoSite(ctx context.Context, c *cli.Call, name string) error {
 		}
 	}
 	return nil
-}
-
-// explainOlderMember names the member if it has rejected the scope work as unknown.
-func explainOlderMember(ctx context.Context, c *cli.Call, err error) error {
-	if !errors.Is(err, httpapi.ErrInvalid) || !strings.Contains(err.Error(), `scope "`+keyring.ScopeWork+`"`) {
-		return err
-	}
-	status, statusErr := c.Node.Status(ctx)
-	if statusErr != nil {
-		return err
-	}
-	return fmt.Errorf("the member %s runs version %s, which cannot invite workers; upgrade the members first", status.Name, status.Version)
 }
 
 func createPool(ctx context.Context, c *cli.Call, name string) error {

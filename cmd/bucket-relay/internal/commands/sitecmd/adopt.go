@@ -68,9 +68,6 @@ every site that has reported is adopted.`,
 		}
 		req.DryRun = true // also checks the request before a snapshot changes anything
 		result, err := c.Node.AdoptSites(ctx, req)
-		if errors.Is(err, httpapi.ErrMethod) { // it takes "adopt" for the name of a site
-			return fmt.Errorf("the member at %s runs an older version that cannot adopt sites; upgrade it", c.Node.Addr())
-		}
 		if err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package sitecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -44,10 +43,6 @@ back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
 	change := addSiteChangeFlags(cmd)
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		result, err := c.Node.RevokeSites(ctx, httpapi.SiteRevocation{Sites: c.Args, DryRun: true})
-		if errors.Is(err, httpapi.ErrMethod) { // it takes "revoke" for the name of a site
-			return fmt.Errorf("the member at %s runs an older version that cannot revoke a site by its name; run %s with the id from %s",
-				c.Node.Addr(), c.Suggest("token", "revoke"), c.Suggest("token", "ls"))
-		}
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -60,13 +59,13 @@ The exit code is 1 if a matching site had to be skipped.`,
 		if err != nil {
 			return cli.Usage(err)
 		}
-		sites, err := fetchSites(ctx, c.Node)
+		sites, err := c.Node.Sites(ctx)
 		if err != nil {
 			return err
 		}
 		change.Sites = c.Args
 		change.DryRun = true
-		result, err := setSites(ctx, c.Node, change)
+		result, err := c.Node.SetSites(ctx, change)
 		if err != nil {
 			return err
 		}
@@ -166,15 +165,6 @@ func checkSiteChange(change httpapi.SiteChange) error {
 	return nil
 }
 
-func setSites(ctx context.Context, c *httpapi.Client, change httpapi.SiteChange) (httpapi.SitesChanged, error) {
-	result, err := c.SetSites(ctx, change)
-	// An older member takes the path for the site named "rights", which it can only remove.
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusMethodNotAllowed {
-		err = fmt.Errorf("the member at %s runs an older version that cannot change sites; upgrade the members first", c.Addr())
-	}
-	return result, cli.ExplainSendOptions(err, c, change.SendOptions)
-}
-
 // applySiteChange asks for confirmation, and makes the change for the sites that it changed in the dry run. The
 // result also has the other sites of the dry run.
 func applySiteChange(
@@ -199,7 +189,7 @@ func applySiteChange(
 	if err := asking.confirm(ctx, c, "change the rights of", change.Sites); err != nil {
 		return plan, err
 	}
-	result, err := setSites(ctx, c.Node, change)
+	result, err := c.Node.SetSites(ctx, change)
 	if err != nil {
 		return result, err
 	}
@@ -318,9 +308,7 @@ func changeNotes(c *cli.Call, s httpapi.SiteChanged, site httpapi.Site) (notes [
 	case site.NodeID == "":
 		notes = append(notes, "has not joined yet, and catches up when it does")
 	case site.Managed == "":
-		notes = append(notes, httpapi.NoteUpgrade)
-	case len(s.After.SendOptions) > 0 && !site.AppliesSendOptions:
-		notes = append(notes, httpapi.NoteUpgradeOutboxes)
+		notes = append(notes, httpapi.NoteNoReport)
 	case gains && site.Managed == httpapi.ManagedToken:
 		notes = append(notes, httpapi.NoteBaseDir)
 	case gains && site.Managed == httpapi.ManagedOff:

@@ -2,7 +2,6 @@ package sitecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -46,7 +45,7 @@ Below the table is the progress of each copied directory, and of each outbox
 that is not empty. 'bucket-relay spools --all' also says what is left out.
 
 RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
-has not caught up. With upgrade or no-base-dir, the site needs that one step.
+has not caught up. With no-base-dir, the site needs that one step.
 A site that has opted-out opens no directories, and at one that is overridden,
 its own configuration wins over an option. Notes below the table say more.
 
@@ -55,7 +54,7 @@ a member or cannot reach it, or whose clock is wrong. If the members have severa
 addresses, the last line says how many sites have learned them all.
 
 A name with a ~ belongs to a site that asks for the name of another node. A site
-of an older version sends no reports, and is listed under its node id.
+that has not sent a report yet is listed under its node id.
 
 Every site that has an inbox is listed, but more than five workers of one
 invitation share a row. If several machines use a
@@ -71,7 +70,7 @@ them or gives each its own token. They still send and receive files.`,
 	all := cmd.Flags().Bool("all", false, "list each worker of a large pool")
 	cmd.AddCommand(newSitesSet(), newSitesRevoke(), newSitesAdopt(), newSitesRemove())
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
-		list, err := fetchSites(ctx, c.Node)
+		list, err := c.Node.Sites(ctx)
 		empty := "there are no sites"
 		if *problems {
 			list.Sites = slices.DeleteFunc(list.Sites, assess.IsUntroubled)
@@ -93,14 +92,6 @@ them or gives each its own token. They still send and receive files.`,
 			}
 		})
 	})
-}
-
-func fetchSites(ctx context.Context, c *httpapi.Client) (httpapi.SiteList, error) {
-	list, err := c.Sites(ctx)
-	if errors.Is(err, httpapi.ErrNotFound) {
-		err = errors.New("the node runs an older version that does not track sites; use --addr to query a newer member")
-	}
-	return list, err
 }
 
 func newSitesRemove() *cobra.Command {
@@ -127,7 +118,7 @@ first. The files that are queued for the site's inboxes are not lost; see
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		name := c.Args[0]
 		lost := lookup.CollectorsOfNode(ctx, c.Node, name)
-		before, err := fetchSites(ctx, c.Node)
+		before, err := c.Node.Sites(ctx)
 		if err != nil {
 			return err
 		}

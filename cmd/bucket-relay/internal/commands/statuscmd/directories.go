@@ -61,7 +61,7 @@ func newDirectoryStatus(s httpapi.Spool) directoryStatus {
 	}
 	for _, t := range s.Targets {
 		d.Destinations = append(d.Destinations, cmp.Or(t.CollectorName, t.Collector))
-		if t.Cluster != "" && !slices.Contains(d.Clusters, t.Cluster) { // an expression or an older node names no cluster
+		if t.Cluster != "" && !slices.Contains(d.Clusters, t.Cluster) { // an expression names no cluster
 			d.Clusters = append(d.Clusters, t.Cluster)
 		}
 	}
@@ -99,9 +99,6 @@ func (d directoryStatus) print(out lines) {
 
 // printWaiting explains the files to go that are not queued yet. If their wait is a problem, the list of problems has it.
 func (d directoryStatus) printWaiting(out lines) {
-	if d.Account == nil { // an older node does not say which of these files are left out
-		return
-	}
 	for _, w := range d.spool.Waiting {
 		if w.Condition().OK() && !w.LeftOut {
 			out.add("", fmt.Sprintf("%d not queued yet: %s", w.Files, withSample(w)))
@@ -148,11 +145,8 @@ func (d directoryStatus) progress() string {
 		return view.Progress(*s.Account, d.Kind == kindCopy)
 	case s.Closed:
 		return "closed with " + console.Count(s.Queued, "unsent file", "unsent files")
-	case s.State != "":
-		return "not open"
 	}
-	return fmt.Sprintf("%s queued, %s; the node is too old to count delivered and hidden files",
-		console.Count(s.Queued+s.InFlight, "file", "files"), console.Count(s.Dead, "dead letter", "dead letters"))
+	return "not open"
 }
 
 func (d directoryStatus) arrivals() string {

@@ -3,7 +3,6 @@ package statuscmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -70,9 +69,7 @@ authority, or give the node a certificate of your own with the setting https.`,
 			newLink = c.Node.NewInvitingLoginLink
 		}
 		link, err := newLink(ctx)
-		if errors.Is(err, httpapi.ErrNotFound) {
-			return fmt.Errorf("the node at %s offers no login links; upgrade it, or open that address and enter a token as the password", to)
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		if *host != "" {

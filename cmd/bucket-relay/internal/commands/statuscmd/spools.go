@@ -1,7 +1,6 @@
 package statuscmd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/assess"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -59,7 +57,7 @@ and the addresses of inboxes.`,
 		refresh := func() error {
 			if *all {
 				spools, err := c.Node.SpoolsOfAll(ctx)
-				return cli.Show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpoolsOfAll(c, w, s, *wide) })
+				return cli.Show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpoolsOfAll(w, s, *wide) })
 			}
 			spools, err := c.Node.Spools(ctx)
 			return cli.Show(c, spools, err, func(w io.Writer, s httpapi.Spools) { printSpools(w, s, *wide) })
@@ -119,12 +117,7 @@ func printSpools(w io.Writer, spools httpapi.Spools, wide bool) {
 }
 
 // printSpoolsOfAll prints the spools of each node under its name, and names the nodes that did not answer.
-func printSpoolsOfAll(c *cli.Call, w io.Writer, spools httpapi.Spools, wide bool) {
-	if len(spools.Nodes) == 0 {
-		printSpools(w, spools, wide)
-		fmt.Fprintln(c.Stderr, "only one node is shown: it runs an older version that cannot query the other nodes")
-		return
-	}
+func printSpoolsOfAll(w io.Writer, spools httpapi.Spools, wide bool) {
 	t := console.NewTable("OUTBOX/INBOX", console.Right+"QUEUED",
 		console.Right+"IN FLIGHT", console.Right+"DEAD", console.Right+"OLDEST", "STATE")
 	for _, n := range spools.Nodes {
@@ -151,10 +144,7 @@ func printSpoolsOfAll(c *cli.Call, w io.Writer, spools httpapi.Spools, wide bool
 }
 
 func addSpool(t *console.Table, s httpapi.Spool, wide bool) {
-	state := cmp.Or(s.State, assess.WorstStatus(s))
-	if s.Status != "" {
-		state = view.ConditionText(s.Condition())
-	}
+	state := view.ConditionText(s.Condition())
 	if s.Inbox != nil {
 		state += "; "
 		if s.CollectorName == "" {

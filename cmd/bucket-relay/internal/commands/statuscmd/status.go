@@ -226,8 +226,6 @@ func expectationText(e httpapi.Expectation) string {
 			return "ok, no file is due yet"
 		}
 		return "ok, " + console.Count(e.Senders, "sender", "senders")
-	case httpapi.ExpectPending:
-		return cmp.Or(e.Reason, "not checked yet") // version 0.5.0 gives no reason
 	}
 	return e.Reason
 }
@@ -237,7 +235,7 @@ func (r statusReport) printProblems(out lines) {
 	few, rest := view.FewProblems(r.otherProblems())
 	for _, p := range few {
 		label := p.Severity
-		if label == spool.SeverityAdvice || slices.Contains(r.Warnings, p.Sentence()) { // the released label
+		if label == spool.SeverityAdvice || slices.Contains(r.Warnings, p.Sentence()) {
 			label = spool.SeverityWarning
 		}
 		if p.Summary() == r.Reason { // the line "ready" has the reason

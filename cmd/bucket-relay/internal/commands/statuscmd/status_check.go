@@ -46,7 +46,7 @@ type checked struct {
 	Summary string          `json:"summary"`
 	Remedy  string          `json:"remedy,omitempty"`
 	Backlog *checkedBacklog `json:"backlog,omitempty"` // nil if the node did not respond
-	// Problems is the node's list. For version 0.6.0 and older, it has only the worst problem.
+	// Problems is the node's list.
 	Problems []httpapi.ListedProblem `json:"problems,omitempty"`
 	Nodes    []httpapi.SurveyedNode  `json:"nodes,omitempty"` // only with --all
 	// Unfinished has the inboxes with unfinished files.
@@ -132,14 +132,7 @@ func checkNode(ctx context.Context, node *httpapi.Client, limits ageLimits) (che
 	if err != nil {
 		return checkUnknown, checked{}, err
 	}
-	if status.Status == "" {
-		return checkUnknown, checked{}, fmt.Errorf("node %s has version %s, which reports no status; upgrade it", status.Name, status.Version)
-	}
 	list, err := node.Problems(ctx)
-	if errors.Is(err, httpapi.ErrNotFound) {
-		list = releasedProblems(status, spools.Spools)
-		err = nil
-	}
 	if err != nil {
 		return checkUnknown, checked{}, err
 	}
@@ -152,11 +145,8 @@ func checkNode(ctx context.Context, node *httpapi.Client, limits ageLimits) (che
 // checkAll is like checkNode for all nodes. The list has a warning for each member that did not respond.
 func checkAll(ctx context.Context, node *httpapi.Client, limits ageLimits) (checkState, checked, error) {
 	list, err := node.ProblemsOfAll(ctx)
-	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+	if err != nil {
 		return checkUnknown, checked{}, err
-	}
-	if len(list.Nodes) == 0 {
-		return checkUnknown, checked{}, errors.New("the node runs an older version that cannot check the other nodes; upgrade it, or use --addr to query a newer member")
 	}
 	var sum httpapi.Backlog
 	oldestAt := ""
@@ -235,27 +225,6 @@ func andUnfinished(all []httpapi.InboxWork) string {
 		return ""
 	}
 	return "; workers have " + console.Count(files, "unfinished file", "unfinished files")
-}
-
-// releasedProblems returns the worst problem of a node of version 0.6.0 or older, which has no list.
-func releasedProblems(status httpapi.Status, spools []httpapi.Spool) httpapi.ProblemList {
-	p := httpapi.ListedProblem{Severity: spool.SeverityNotice, Kind: httpapi.SourceNode, Name: status.Name}
-	p.SetCondition(status.Condition())
-	nearLimit := slices.IndexFunc(spools, func(s httpapi.Spool) bool {
-		return s.Code == spool.CodeRetained && s.Source != httpapi.SourceQueue
-	})
-	switch {
-	case status.Status == httpapi.StatusStuck:
-		p.Severity = spool.SeverityCritical
-	case nearLimit >= 0:
-		p.Severity = spool.SeverityWarning
-		p.Kind = string(httpapi.KindOutbox)
-		p.Name = spools[nearLimit].Name
-		p.SetCondition(spools[nearLimit].Condition())
-	case status.Condition().OK():
-		return httpapi.ProblemList{}
-	}
-	return httpapi.ProblemList{Problems: []httpapi.ListedProblem{p}}
 }
 
 // printChecked prints the status line with its performance data, the remedy on a second line, and then the other problems.

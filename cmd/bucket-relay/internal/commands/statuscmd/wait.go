@@ -59,9 +59,8 @@ the files out of the inbox. A file that differs is only sent to an inbox with
 'replace' or 'tree'. An original that its disk has damaged fails, and is not
 sent. A file that is open or has failed delays no other file's repair.
 
-Neither of these two works for an outbox, a cluster in mode one or key, a numbered
-inbox, or an inbox of version 0.8.0 or earlier. A file that has arrived as
-NAME~2 counts as a difference.
+Neither of these two works for an outbox, a cluster in mode one or key, or a
+numbered inbox. A file that has arrived as NAME~2 counts as a difference.
 
 The exit code is 0 if everything has arrived or is left out. It is 1 if a file
 has failed, the timeout has passed, or the node stops or cannot be reached. An
@@ -163,8 +162,6 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (httpapi.Wa
 		return state, errors.New("the timeout has passed before all files were processed; the jobs continue")
 	case ctx.Err() != nil:
 		return state, context.Cause(ctx)
-	case errors.Is(err, httpapi.ErrNotFound):
-		return state, errors.New("the node is too old for this command; upgrade or restart it")
 	case w.states > 0:
 		return state, errors.New("the node has stopped or the connection has broken; run the command again when the node is back")
 	}

@@ -95,9 +95,6 @@ func hasChanged(d httpapi.WaitedDirectory) bool {
 
 // printDifferences prints the listed files, which are the first of total.
 func printDifferences(w io.Writer, indent string, listed []httpapi.Difference, total int) {
-	if len(listed) == 0 { // version 0.9.0 lists no repairs
-		return
-	}
 	differences := slices.Clone(listed)
 	slices.SortStableFunc(differences, func(a, b httpapi.Difference) int { return cmp.Compare(rankOf(a.Kind), rankOf(b.Kind)) })
 	for _, difference := range differences {

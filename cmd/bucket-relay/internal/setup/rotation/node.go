@@ -102,7 +102,7 @@ func (n *Node) query(ctx context.Context) error {
 	}
 	n.Running = status.Keys
 	if len(n.Running) == 0 {
-		return errors.New("the running node reports no network key, because it has started without one or is an older version; restart it first")
+		return errors.New("the running node reports no network key, because it has started without one; restart it first")
 	}
 	if n.IsStatic {
 		return nil

@@ -150,7 +150,7 @@ func (s State) Next() string {
 	case len(s.Members.Members) == 0:
 		return "wait until the node has joined its network; then run " + cli.Suggest("key", "status")
 	}
-	return assess.KeyStatusOf(s.Members, s.Dependents, true).Next
+	return assess.KeyStatusOf(s.Members, s.Dependents).Next
 }
 
 // NextAfterRemoval is like Next, for a node that has only its newest network key.
@@ -164,7 +164,7 @@ func (s State) NextAfterRemoval() string {
 		return "remove the old network key on the other nodes"
 	case len(others) > 0:
 		return fmt.Sprintf("run %s on %s; then %s", cli.Suggest("key", "remove"), strings.Join(others, ", "), backup)
-	case len(s.Dependents.Sites) > 0 || !assess.KeyStatusOf(s.Members, s.Dependents, true).Settled:
+	case len(s.Dependents.Sites) > 0 || !assess.KeyStatusOf(s.Members, s.Dependents).Settled:
 		return fmt.Sprintf("follow %s for the members and sites that lack the network key; then %s", cli.Suggest("key", "status"), backup)
 	}
 	return backup

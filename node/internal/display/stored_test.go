@@ -58,27 +58,3 @@ func TestTargetKeepsANameThatOnlyItsNodeKnows(t *testing.T) {
 	}
 }
 
-func TestOnlyQueueCommandsOfReleasedNodesAreRewritten(t *testing.T) {
-	const drop = "run `bucket-relay queue drop prices@p1`"
-	hq := viewAt("hq")
-	managed, unmanaged := hq.OfSite(httpapi.Site{Name: "shop-1", Managed: httpapi.ManagedAll}), hq.OfSite(httpapi.Site{Name: "shop-1"})
-	for _, c := range []struct {
-		view         View
-		remedy, want string
-	}{
-		{hq.Of("hq-2"), drop, "run `bucket-relay queue drop prices@p1` on hq-2"},
-		{managed, drop, "run `bucket-relay queue drop prices@shop-2 --site shop-1`"},
-		{unmanaged, drop, drop + " on shop-1"},
-		{managed, "run `bucket-relay queue move prices@prices-e87b`", "run `bucket-relay queue move prices@prices-e87b` on shop-1"},
-		{managed, "run `bucket-relay queue drop prices@p1 --site shop-1`", "run `bucket-relay queue drop prices@p1 --site shop-1`"},
-		{managed, "`bucket-relay dead ls` shows the reasons", "`bucket-relay dead ls` shows the reasons"},
-		{managed, "run `bucket-relay drain COLLECTOR --undo`", "run `bucket-relay drain COLLECTOR --undo`"},
-		{managed, "on the collector's node, `bucket-relay dead ls`", "on the collector's node, `bucket-relay dead ls`"},
-		{managed, "run `bucket-relay invite shop-1 --replace` on a member", "run `bucket-relay invite shop-1 --replace` on a member"},
-	} {
-		got := c.view.Condition(spool.Stuck("", "collector p1 is not registered", c.remedy))
-		if again := c.view.Condition(got); got.Remedy != c.want || again.Remedy != c.want || got.Reason != "collector p1 is not registered" {
-			t.Errorf("got %q, %q and then %q; want %q", got.Reason, got.Remedy, again.Remedy, c.want)
-		}
-	}
-}
