@@ -154,8 +154,8 @@ func TestS3ReadsTheAWSFiles(t *testing.T) {
 		nodetest.MustWrite(t, filepath.Join(dir, "new"), text)
 		must(t, os.Rename(filepath.Join(dir, "new"), filepath.Join(dir, "credentials")))
 	}
-	write("[partner]\n" + remotetest.SecretKey + "\n")
-	d.awaitBlocker(remote.Credentials, "not a valid INI file")
+	write("[partner]\naws_secret_access_key = " + remotetest.SecretKey + "\n")
+	d.awaitBlocker(remote.Credentials, "partial credentials")
 	write(fmt.Sprintf("[partner]\naws_access_key_id = %s\naws_secret_access_key = %s\n", remotetest.AccessKey, remotetest.SecretKey))
 	if d.awaitDone(1); d.log.Has(remotetest.SecretKey) {
 		t.Error("the log has the secret")

@@ -84,7 +84,7 @@ type runner struct {
 // It then takes no more files and
 // waits for the running commands. It terminates them after cfg.Grace, or earlier if the context
 // kill ends. An attempt that fails after ctx has ended does not count. As process 1, Run also reaps
-// orphaned processes.
+// the orphaned processes of its commands.
 //
 // Run returns errors only from its start: an invalid cfg, spool.ErrLocked if another process holds
 // the inbox, or a directory or command that is missing or unusable. Later errors go to cfg.OnError.
@@ -97,7 +97,7 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	defer killNow()
 	defer context.AfterFunc(ctx, func() { await.Sleep(kill, cfg.Grace); killNow() })()
 	procs := command.NewProcesses()
-	if os.Getpid() == 1 {
+	if os.Getpid() == 1 && cfg.To == nil { // a destination needs the exit status of its credential_process
 		reaping, stop := context.WithCancel(context.WithoutCancel(ctx))
 		var wg sync.WaitGroup
 		wg.Go(func() { procs.ReapLoop(reaping) })

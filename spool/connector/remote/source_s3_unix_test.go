@@ -334,10 +334,10 @@ func TestS3SourceExplainsErrors(t *testing.T) {
 		scope   bool
 		text    string
 	}{
-		{"GET /orders/?", 403, "AccessDenied", remote.Denied, allFiles, "s3:ListBucket"},
-		{"GET /orders/?", 400, "InvalidArgument", remote.Unsupported, allFiles, "--endpoint"},
-		{"GET /orders/?", 404, "NoSuchKey", remote.Unsupported, allFiles, "--endpoint"},
-		{"GET /orders/?", 403, "ExpiredToken", remote.Credentials, allFiles, "ExpiredToken"},
+		{"GET /orders?", 403, "AccessDenied", remote.Denied, allFiles, "s3:ListBucket"},
+		{"GET /orders?", 400, "InvalidArgument", remote.Unsupported, allFiles, "--endpoint"},
+		{"GET /orders?", 404, "NoSuchKey", remote.Unsupported, allFiles, "--endpoint"},
+		{"GET /orders?", 403, "ExpiredToken", remote.Credentials, allFiles, "ExpiredToken"},
 		{"GET /orders/in/a", 403, "AccessDenied", remote.Denied, oneFile, "s3:GetObject"},
 		{"GET /orders/in/a", 403, "InvalidObjectState", remote.Rejected, oneFile, "archived"},
 		{"GET /orders/in/a", 400, "KMS.DisabledException", remote.Denied, oneFile, "KMS key"},

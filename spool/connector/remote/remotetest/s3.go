@@ -22,8 +22,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote/s3"
@@ -47,11 +49,12 @@ func newS3Server(t testing.TB, root, address string) *Server {
 		}
 		missing := filepath.Join(t.TempDir(), "missing")
 		for name, value := range map[string]string{
-			"AWS_ACCESS_KEY_ID":           AccessKey,
-			"AWS_SECRET_ACCESS_KEY":       SecretKey,
-			"AWS_REGION":                  "us-east-1",
-			"AWS_CONFIG_FILE":             missing,
-			"AWS_SHARED_CREDENTIALS_FILE": missing,
+			"AWS_ACCESS_KEY_ID":                 AccessKey,
+			"AWS_SECRET_ACCESS_KEY":             SecretKey,
+			"AWS_REGION":                        "us-east-1",
+			"AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1",
+			"AWS_CONFIG_FILE":                   missing,
+			"AWS_SHARED_CREDENTIALS_FILE":       missing,
 		} {
 			must(t, os.Setenv(name, value))
 		}
@@ -67,41 +70,53 @@ func newS3Server(t testing.TB, root, address string) *Server {
 func (s *Server) putObject(t testing.TB, name, content string) {
 	t.Helper()
 	sum := sha256.Sum256([]byte(content))
-	_, err := s.client(t).PutObject(t.Context(), "orders", "in/"+name,
-		strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{
-			DisableContentSha256: true,
-			UserMetadata:         map[string]string{"X-Amz-Checksum-Sha256": base64.StdEncoding.EncodeToString(sum[:])},
-		})
+	_, err := s.client().PutObject(t.Context(), &awss3.PutObjectInput{
+		Bucket:         new("orders"),
+		Key:            new("in/" + name),
+		Body:           strings.NewReader(content),
+		ChecksumSHA256: new(base64.StdEncoding.EncodeToString(sum[:])),
+	})
 	must(t, err)
 }
 
 // PutParts writes an object with a multipart upload. Only versitygw supports it.
 func (s *Server) PutParts(t testing.TB, name string, parts ...string) {
 	t.Helper()
-	client := s.client(t)
-	id, err := client.NewMultipartUpload(t.Context(), "orders", "in/"+name, minio.PutObjectOptions{})
+	client := s.client()
+	upload, err := client.CreateMultipartUpload(t.Context(), &awss3.CreateMultipartUploadInput{Bucket: new("orders"), Key: new("in/" + name)})
 	must(t, err)
-	var done []minio.CompletePart
+	var done types.CompletedMultipartUpload
 	for i, content := range parts {
-		part, err := client.PutObjectPart(t.Context(), "orders", "in/"+name, id, i+1,
-			strings.NewReader(content), int64(len(content)), minio.PutObjectPartOptions{DisableContentSha256: true})
+		number := int32(i + 1)
+		part, err := client.UploadPart(t.Context(), &awss3.UploadPartInput{
+			Bucket:     upload.Bucket,
+			Key:        upload.Key,
+			UploadId:   upload.UploadId,
+			PartNumber: &number,
+			Body:       strings.NewReader(content),
+		})
 		must(t, err)
-		done = append(done, minio.CompletePart{PartNumber: i + 1, ETag: part.ETag})
+		done.Parts = append(done.Parts, types.CompletedPart{PartNumber: &number, ETag: part.ETag})
 	}
-	_, err = client.CompleteMultipartUpload(t.Context(), "orders", "in/"+name, id, done, minio.PutObjectOptions{})
+	_, err = client.CompleteMultipartUpload(t.Context(), &awss3.CompleteMultipartUploadInput{
+		Bucket:          upload.Bucket,
+		Key:             upload.Key,
+		UploadId:        upload.UploadId,
+		MultipartUpload: &done,
+	})
 	must(t, err)
 }
 
 // client returns the client of another program. It does not use the proxy.
-func (s *Server) client(t testing.TB) *minio.Core {
-	t.Helper()
-	client, err := minio.NewCore(s.Address, &minio.Options{
-		Creds:     credentials.NewStaticV4(AccessKey, SecretKey, ""),
-		Region:    "us-east-1",
-		Transport: &http.Transport{DisableKeepAlives: true},
+func (s *Server) client() *awss3.Client {
+	return awss3.New(awss3.Options{
+		BaseEndpoint:               new("http://" + s.Address),
+		UsePathStyle:               true,
+		Region:                     "us-east-1",
+		Credentials:                credentials.NewStaticCredentialsProvider(AccessKey, SecretKey, ""),
+		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenRequired,
+		HTTPClient:                 &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 	})
-	must(t, err)
-	return client
 }
 
 // Versity starts the versitygw that BUCKET_RELAY_VERSITYGW names, with its buckets in root.

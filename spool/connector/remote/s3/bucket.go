@@ -13,11 +13,14 @@ import (
 	"sync"
 	"sync/atomic"
 
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
 
 const (
-	fingerprintHeader = "X-Amz-Meta-Relay-Fingerprint"
+	fingerprintName   = "Relay-Fingerprint"
+	fingerprintHeader = "X-Amz-Meta-" + fingerprintName
 	// maxKeyBytes is the limit of S3 for the prefix and the name together.
 	maxKeyBytes = 1024
 )
@@ -177,7 +180,7 @@ func (b *Bucket) ownerOfTaken(ctx context.Context, o object) (owner, error) {
 }
 
 func (c *client) ownerOf(ctx context.Context, o object) (owner, error) {
-	res, err := c.send(ctx, request{op: headObject, key: o.key})
+	_, res, err := send(ctx, c, c.api.HeadObject, &awss3.HeadObjectInput{Bucket: &c.bucket, Key: &o.key}, extras{})
 	switch {
 	case statusOf(err) == http.StatusNotFound:
 		return noOwner, nil
@@ -188,6 +191,11 @@ func (c *client) ownerOf(ctx context.Context, o object) (owner, error) {
 		return thisFile, nil
 	}
 	return anotherFile, nil
+}
+
+func (c *client) delete(ctx context.Context, key string, header http.Header) (*response, error) {
+	_, res, err := send(ctx, c, c.api.DeleteObject, &awss3.DeleteObjectInput{Bucket: &c.bucket, Key: &key}, extras{header: header})
+	return res, err
 }
 
 // probeMark is part of the name of every probe object.
@@ -258,7 +266,7 @@ func (b *Bucket) withProbe(ctx context.Context, test func(write func(isCondition
 		return err
 	})
 	if mayExist {
-		_, _ = b.client.send(ctx, request{op: deleteObject, key: key}) // the permission is optional
+		_, _ = b.client.delete(ctx, key, nil) // the permission is optional
 	}
 	isDenied := codeOf(err) == "AccessDenied"
 	err = b.client.failure(err)

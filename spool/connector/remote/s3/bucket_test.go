@@ -86,6 +86,26 @@ func TestProbeNeedsAnAcceptedWrite(t *testing.T) {
 	wantError(t, b.Probe(t.Context()), "AccessDenied")
 }
 
+func TestARequestIsSentOnceAndAsStoresExpectIt(t *testing.T) {
+	isolate(t, "[default]\nmax_attempts = 5\nrequest_checksum_calculation = when_supported\n", someKeys)
+	var requests atomic.Int32
+	b := mustOpen(t, Config{}, func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		for name := range r.Header {
+			if name != checksumHeader && (strings.Contains(name, "Checksum") || name == "X-Amz-Trailer") {
+				t.Errorf("the request has %s", name)
+			}
+		}
+		if r.URL.RawQuery != "" || len(r.Header.Get("X-Amz-Content-Sha256")) != 64 || strings.Contains(r.Header.Get("Authorization"), "accept-encoding") {
+			t.Errorf("got %s with %v", r.URL, r.Header)
+		}
+		reject(w, http.StatusServiceUnavailable, "SlowDown", "")
+	})
+	if wantError(t, b.Check(t.Context()), "SlowDown"); requests.Load() != 1 {
+		t.Errorf("got %d requests", requests.Load())
+	}
+}
+
 func TestInvalidOptionsAreRejected(t *testing.T) {
 	isolate(t, "", "")
 	for want, cfg := range map[string]Config{

@@ -27,10 +27,12 @@
 //	download.go              reading an object, and verifying its content
 //	bucket.go                the steps of a delivery, and the test of the store
 //	object.go, multipart.go  the two ways to write an object, with their evidence and checksums
-//	client.go, headers.go    signed requests with their deadline, and the headers that the operator adds
-//	endpoint.go              the host and the region of a request
-//	settings.go, profile.go  the AWS variables and files, and the checks before Amazon S3 is used by default
-//	credentials.go           the sources of credentials
+//	client.go                the calls of the AWS SDK, which follow the bucket's region
+//	exchange.go, deadline.go one HTTP request, its response, and its deadline
+//	headers.go               the headers that the operator adds
+//	endpoint.go              the address and the region of a request
+//	settings.go, profile.go  the AWS variables and files, and the check for a mistyped endpoint
+//	credentials.go           the SDK's sources of credentials, without the metadata services by default
 //	errors.go                the cause and the remedy of each error
 //
 // DESIGN.md explains the decisions.

@@ -14,13 +14,12 @@ import (
 	"hash/crc32"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"sync"
 
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/minio/crc64nvme"
-	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
@@ -122,16 +121,15 @@ func (d *download) open(ctx context.Context, offset int64) (res *response, start
 	if !remote.IsRelativePath(d.version.Name) {
 		return nil, 0, remote.NotARelativePath()
 	}
+	in := &awss3.GetObjectInput{Bucket: &d.client.bucket, Key: new(d.prefix + d.version.Name), IfMatch: condition(d.version)}
+	if offset > 0 {
+		in.Range = new(fmt.Sprintf("bytes=%d-", offset))
+	}
 	for _, encoding := range encodings {
-		header := http.Header{"Accept-Encoding": {encoding}}
-		if etag := condition(d.version); etag != "" {
-			header.Set("If-Match", etag)
-		}
-		if offset > 0 {
-			header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
-		}
-		res, err = d.checksumMode.send(ctx, d.client,
-			request{op: getObject, key: d.prefix + d.version.Name, header: header}, checksumModeHeader, "ENABLED")
+		res, err = d.readWithChecksum(encoding, func(h http.Header) (*response, error) {
+			_, res, err := send(ctx, d.client, d.client.api.GetObject, in, extras{header: h})
+			return res, err
+		})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -173,9 +171,6 @@ func (d *download) wrongSize(ctx context.Context, res *response) error {
 		Remedy: "if this persists, check whether a proxy on the way changes responses",
 	}
 }
-
-// checksumModeHeader asks a store for the checksum of an object.
-const checksumModeHeader = "X-Amz-Checksum-Mode"
 
 // algorithms are the checksums of S3 by the end of their header, with the fastest first.
 var algorithms = []struct {
@@ -238,7 +233,8 @@ func (s *Source) checksumOf(ctx context.Context, v remote.Version, h http.Header
 func (s *Source) usesMD5(h http.Header) bool {
 	encryption := h.Get(sseHeader)
 	keepsMD5 := (encryption == "" || encryption == "AES256") && h.Get(sseHeader+"-Customer-Algorithm") == ""
-	return !s.cfg.IgnoreETag && keepsMD5 && s.client.route.Load().service() == signer.ServiceTypeS3
+	isDirectoryBucket := strings.HasSuffix(s.client.bucket, "--x-s3")
+	return !s.cfg.IgnoreETag && keepsMD5 && !isDirectoryBucket
 }
 
 // composed completes the checksum of a multipart object. It assumes that all parts but the last have the
@@ -256,7 +252,8 @@ func (s *Source) composed(ctx context.Context, v remote.Version, c *checksum, pa
 
 // partSize returns the size of a part of an object, or 0 if the store does not report it.
 func (s *Source) partSize(ctx context.Context, v remote.Version, number int) (int64, error) {
-	res, err := s.client.send(ctx, request{op: headObject, key: s.prefix + v.Name, query: url.Values{"partNumber": {strconv.Itoa(number)}}})
+	in := &awss3.HeadObjectInput{Bucket: &s.client.bucket, Key: new(s.prefix + v.Name), PartNumber: new(int32(number))}
+	_, res, err := send(ctx, s.client, s.client.api.HeadObject, in, extras{})
 	if status := statusOf(err); status/100 == 4 || status == http.StatusNotImplemented {
 		return 0, nil
 	}

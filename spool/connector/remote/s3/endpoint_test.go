@@ -24,12 +24,11 @@ func TestRequestsGoToTheConfiguredHost(t *testing.T) {
 		{region: "us-gov-west-1", variable: "AWS_USE_FIPS_ENDPOINT=true", want: "orders.s3-fips.us-gov-west-1.amazonaws.com/ us-gov-west-1/s3"},
 		{region: "eu-west-1", variable: dualStack, want: "orders.s3.dualstack.eu-west-1.amazonaws.com/ eu-west-1/s3"},
 		{profile: "use_dualstack_endpoint = True", want: "orders.s3.dualstack.us-east-1.amazonaws.com/ us-east-1/s3"},
-		{profile: "s3 =\n use_accelerate_endpoint = true", want: "orders.s3-accelerate.amazonaws.com/ us-east-1/s3"},
 		{profile: "s3 =\n addressing_style = path", want: "s3.us-east-1.amazonaws.com/orders/ us-east-1/s3"},
 		{bucket: "my.orders", want: "s3.us-east-1.amazonaws.com/my.orders/ us-east-1/s3"},
 		{bucket: "orders--use1-az4--x-s3", want: "orders--use1-az4--x-s3.s3express-use1-az4.us-east-1.amazonaws.com/ us-east-1/s3express"},
 		{endpoint: "https://s3.eu-west-1.amazonaws.com:443", want: "orders.s3.eu-west-1.amazonaws.com/ eu-west-1/s3"},
-		{endpoint: "https://s3.eu-west-1.amazonaws.com", variable: dualStack, want: "orders.s3.dualstack.eu-west-1.amazonaws.com/ eu-west-1/s3"},
+		{endpoint: "https://s3.dualstack.eu-west-1.amazonaws.com", variable: dualStack, want: "orders.s3.dualstack.eu-west-1.amazonaws.com/ eu-west-1/s3"},
 		{endpoint: "https://s3.amazonaws.com", region: "eu-west-1", want: "orders.s3.amazonaws.com/ eu-west-1/s3"},
 		{endpoint: "https://s3-accelerate.amazonaws.com", want: "orders.s3-accelerate.amazonaws.com/ us-east-1/s3"},
 		{endpoint: "https://bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com", variable: dualStack, want: "orders.bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com/ eu-west-1/s3"},
@@ -48,6 +47,40 @@ func TestRequestsGoToTheConfiguredHost(t *testing.T) {
 		})
 		host, _, _ := strings.Cut(c.want, "/")
 		wantError(t, b.Check(t.Context()), host+" responds with AccessDenied")
+	}
+}
+
+// The records of `fetch` are stored under the location.
+func TestTheLocationNamesEveryHostButAmazons(t *testing.T) {
+	isolate(t, "", "")
+	for host, isAmazon := range map[string]bool{
+		"s3.amazonaws.com":                              true,
+		"s3-external-1.amazonaws.com":                   true,
+		"s3-accelerate.amazonaws.com":                   true,
+		"s3-eu-west-1.amazonaws.com":                    true,
+		"s3-fips.dualstack.us-east-1.amazonaws.com":     true,
+		"s3.eu-west-1.amazonaws.com:8443":               true,
+		"s3.dualstack.cn-north-1.amazonaws.com.cn":      true,
+		"s3express-use1-az4.us-east-1.amazonaws.com":    true,
+		"bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com": true,
+		"s3-proxy-1.eu-west-1.elb.amazonaws.com":        false,
+		"s3-a.op-1.s3-outposts.eu-west-1.amazonaws.com": false,
+		"ec2-1.eu-west-1.compute.amazonaws.com":         false,
+		"s3.eusc-de-east-1.amazonaws.eu":                false,
+		"storage.googleapis.com":                        false,
+		"127.0.0.1:9000":                                false,
+	} {
+		want := "s3://orders@" + host + "/in/"
+		if isAmazon {
+			want = "s3://orders/in/"
+		}
+		s, err := NewSource(Config{URL: "s3://orders/in", Endpoint: "https://" + host})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.Location(); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
 

@@ -142,7 +142,7 @@ func (c *client) failure(err error) error {
 		return err
 	}
 	if e, ok := errors.AsType[*responseError](err); ok {
-		return e.failure(c.endpoint.bucket)
+		return e.failure(c.bucket)
 	}
 	if e, ok := errors.AsType[*unprovenError](err); ok {
 		return e.failure()

@@ -21,6 +21,7 @@ func isolate(t *testing.T, config, credentials string, variables ...string) (hom
 			t.Setenv(name, "")
 		}
 	}
+	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://127.0.0.1:1") // the SDK uses its own dialer for this service
 	home = t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("USERPROFILE", home)

@@ -3,13 +3,14 @@ package s3
 import (
 	"cmp"
 	"context"
-	"encoding/xml"
+	"errors"
 	"net/http"
-	"net/url"
-	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -32,14 +33,7 @@ const (
 type upload struct {
 	id      string
 	usesMD5 bool
-	parts   []part // a part without an ETag has not been stored
-}
-
-// part is an element of the request that completes an upload.
-type part struct {
-	PartNumber     int
-	ETag           string
-	ChecksumSHA256 string `xml:",omitempty"`
+	parts   []types.CompletedPart // a part without an ETag has not been stored
 }
 
 // putParts writes an object with a multipart upload. It continues the file's interrupted upload, if
@@ -82,21 +76,18 @@ func (b *Bucket) startUpload(ctx context.Context, f *remote.File, name string, o
 	if err := f.Save(remote.Progress{Name: name, Step: stepMultipart}); err != nil {
 		return nil, err
 	}
-	header := o.metadata()
+	in := &awss3.CreateMultipartUploadInput{Bucket: &b.client.bucket, Key: &o.key, ContentType: new(o.contentType()), Metadata: o.metadata()}
 	if !useMD5 {
-		header.Set("X-Amz-Checksum-Algorithm", "SHA256")
+		in.ChecksumAlgorithm = types.ChecksumAlgorithmSha256
 	}
-	res, err := b.client.send(ctx, request{op: createUpload, key: o.key, query: url.Values{"uploads": {""}}, header: header})
+	out, res, err := send(ctx, b.client, b.client.api.CreateMultipartUpload, in, extras{})
 	if err != nil {
 		return nil, err
 	}
-	var result struct {
-		ID string `xml:"UploadId"`
-	}
-	if res.decode("InitiateMultipartUploadResult", &result) != nil || result.ID == "" {
+	if !res.isDocument("InitiateMultipartUploadResult") || aws.ToString(out.UploadId) == "" {
 		return nil, res.unproven()
 	}
-	u := &upload{id: result.ID, usesMD5: useMD5, parts: make([]part, len(f.Digests))}
+	u := &upload{id: *out.UploadId, usesMD5: useMD5, parts: make([]types.CompletedPart, len(f.Digests))}
 	return u, f.Save(remote.Progress{Name: name, Step: stepMultipart, Upload: u.id})
 }
 
@@ -107,7 +98,7 @@ func (b *Bucket) finishUpload(ctx context.Context, f *remote.File, o object, u *
 	var hasFailed atomic.Bool
 	g.SetLimit(parallelParts)
 	for i := range u.parts {
-		if u.parts[i].ETag != "" || hasFailed.Load() {
+		if u.parts[i].ETag != nil || hasFailed.Load() {
 			continue
 		}
 		g.Go(func() error {
@@ -140,51 +131,66 @@ func (b *Bucket) repeat(ctx context.Context, step func() error) error {
 func isOutage(c remote.Cause) bool { return c == remote.Unreachable || c == remote.ServerError }
 
 func (b *Bucket) putPart(ctx context.Context, o object, u *upload, i int, body payload) error {
-	header := http.Header{}
-	if err := body.addChecksum(header, u.usesMD5); err != nil {
+	sha256Sum, md5Sum, err := body.checksums(u.usesMD5)
+	if err != nil {
 		return err
 	}
-	query := url.Values{"uploadId": {u.id}, "partNumber": {strconv.Itoa(i + 1)}}
-	res, err := b.client.send(ctx, request{op: uploadPart, key: o.key, query: query, header: header, body: body})
+	number := int32(i + 1)
+	out, res, err := send(ctx, b.client, b.client.api.UploadPart, &awss3.UploadPartInput{
+		Bucket:         &b.client.bucket,
+		Key:            &o.key,
+		UploadId:       &u.id,
+		PartNumber:     &number,
+		Body:           body.content,
+		ChecksumSHA256: sha256Sum,
+		ContentMD5:     md5Sum,
+	}, extras{body: body})
 	if err != nil {
 		return err
 	}
 	if !res.isAcknowledgement() {
 		return res.unproven()
 	}
-	checksum := res.header.Get(checksumHeader)
-	if checksum != "" && checksum != body.checksum() {
-		return &remote.Failure{Cause: remote.Damaged, Reason: res.host + " reports another checksum for a part of the file", Remedy: remedyDamaged}
+	part := types.CompletedPart{PartNumber: &number, ETag: out.ETag}
+	if checksum := aws.ToString(out.ChecksumSHA256); checksum != "" {
+		if checksum != body.checksum() {
+			return &remote.Failure{Cause: remote.Damaged, Reason: res.host + " reports another checksum for a part of the file", Remedy: remedyDamaged}
+		}
+		part.ChecksumSHA256 = &checksum
 	}
-	u.parts[i] = part{PartNumber: i + 1, ETag: res.header.Get("ETag"), ChecksumSHA256: checksum}
+	u.parts[i] = part
 	return nil
 }
 
 func (b *Bucket) complete(ctx context.Context, o object, u *upload) error {
-	text, err := xml.Marshal(struct {
-		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUpload"`
-		Parts   []part   `xml:"Part"`
-	}{Parts: u.parts})
-	if err != nil {
-		return err
-	}
 	// Some stores take the content type of the object from this request.
-	header := o.withCondition(http.Header{"Content-Type": {cmp.Or(b.client.headers["Content-Type"], o.metadata().Get("Content-Type"))}})
-	res, err := b.client.send(ctx, request{
-		op:     completeUpload,
-		key:    o.key,
-		query:  url.Values{"uploadId": {u.id}},
-		header: header,
-		body:   payloadOf(text),
-	})
+	header := http.Header{"Content-Type": {cmp.Or(b.client.headers["Content-Type"], o.contentType())}}
+	_, res, err := send(ctx, b.client, b.client.api.CompleteMultipartUpload, &awss3.CompleteMultipartUploadInput{
+		Bucket:          &b.client.bucket,
+		Key:             &o.key,
+		UploadId:        &u.id,
+		MultipartUpload: &types.CompletedMultipartUpload{Parts: u.parts},
+		IfNoneMatch:     o.ifNoneMatch(),
+	}, extras{header: header})
+	if e, ok := errors.AsType[*unprovenError](err); ok {
+		return unconfirmed(e.response)
+	}
 	if err != nil {
 		return err
 	}
-	err = res.decode("CompleteMultipartUploadResult", nil)
-	if err != nil && res.hasRequestID() { // the store sends the status first, and may then give up
-		return &remote.Failure{Cause: remote.ServerError, Reason: res.host + " does not confirm that it has completed a multipart upload", Remedy: remedyServer}
+	if !res.isDocument("CompleteMultipartUploadResult") {
+		return unconfirmed(res)
 	}
-	return err
+	return nil
+}
+
+// unconfirmed returns the error for a response that reports success without the result of the completion.
+func unconfirmed(res *response) error {
+	if !res.hasRequestID() {
+		return res.unproven()
+	}
+	// The store sends the status first, and may then give up.
+	return &remote.Failure{Cause: remote.ServerError, Reason: res.host + " does not confirm that it has completed a multipart upload", Remedy: remedyServer}
 }
 
 // abortSaved aborts the unfinished multipart upload of a file, if it has one.
@@ -222,13 +228,14 @@ func (b *Bucket) Warning() string {
 	if !b.abortWasRefused.Load() {
 		return ""
 	}
-	return b.client.host() + " refuses to abort an unfinished multipart upload in bucket " + b.client.endpoint.bucket +
+	return b.client.host() + " refuses to abort an unfinished multipart upload in bucket " + b.client.bucket +
 		", so its parts stay there and use space; allow the credentials s3:AbortMultipartUpload, " +
 		"and give the bucket a lifecycle rule that removes incomplete multipart uploads"
 }
 
 func (b *Bucket) abort(ctx context.Context, key, id string) error {
-	_, err := b.client.send(ctx, request{op: abortUpload, key: key, query: url.Values{"uploadId": {id}}})
+	in := &awss3.AbortMultipartUploadInput{Bucket: &b.client.bucket, Key: &key, UploadId: &id}
+	_, _, err := send(ctx, b.client, b.client.api.AbortMultipartUpload, in, extras{})
 	if statusOf(err) == http.StatusNotFound {
 		return nil
 	}
@@ -238,21 +245,16 @@ func (b *Bucket) abort(ctx context.Context, key, id string) error {
 // abortEmpty aborts the uploads of a key that have no parts. No part is sent before the ID is saved, so
 // this finds an upload whose ID was lost and keeps the uploads of other programs.
 func (b *Bucket) abortEmpty(ctx context.Context, key string) error {
-	var uploads struct {
-		Upload []struct {
-			Key string
-			ID  string `xml:"UploadId"`
-		}
+	in := &awss3.ListMultipartUploadsInput{Bucket: &b.client.bucket, Prefix: &key}
+	out, _, err := send(ctx, b.client, b.client.api.ListMultipartUploads, in, extras{})
+	if err != nil {
+		return ignoreUnproven(err)
 	}
-	res, err := b.client.send(ctx, request{op: listUploads, query: url.Values{"uploads": {""}, "prefix": {key}}})
-	if err != nil || res.decode("ListMultipartUploadsResult", &uploads) != nil { // an empty upload costs nothing
-		return err
-	}
-	for _, u := range uploads.Upload {
-		if u.Key != key {
+	for _, u := range out.Uploads {
+		if aws.ToString(u.Key) != key || aws.ToString(u.UploadId) == "" {
 			continue
 		}
-		if err := b.abortIfEmpty(ctx, key, u.ID); err != nil && statusOf(err) != http.StatusNotFound {
+		if err := b.abortIfEmpty(ctx, key, *u.UploadId); err != nil && statusOf(err) != http.StatusNotFound {
 			return err
 		}
 	}
@@ -261,13 +263,18 @@ func (b *Bucket) abortEmpty(ctx context.Context, key string) error {
 
 // abortIfEmpty aborts an upload if the store shows that it has no parts.
 func (b *Bucket) abortIfEmpty(ctx context.Context, key, id string) error {
-	res, err := b.client.send(ctx, request{op: listParts, key: key, query: url.Values{"uploadId": {id}, "max-parts": {"1"}}})
-	if err != nil {
-		return err
-	}
-	var parts struct{ Part []struct{} }
-	if res.decode("ListPartsResult", &parts) != nil || len(parts.Part) > 0 {
-		return nil
+	in := &awss3.ListPartsInput{Bucket: &b.client.bucket, Key: &key, UploadId: &id, MaxParts: new(int32(1))}
+	out, res, err := send(ctx, b.client, b.client.api.ListParts, in, extras{})
+	if err != nil || !res.isDocument("ListPartsResult") || len(out.Parts) > 0 {
+		return ignoreUnproven(err)
 	}
 	return b.abort(ctx, key, id)
+}
+
+// ignoreUnproven drops the error for an unreadable list of uploads or parts, because an empty upload costs nothing.
+func ignoreUnproven(err error) error {
+	if _, ok := errors.AsType[*unprovenError](err); ok {
+		return nil
+	}
+	return err
 }

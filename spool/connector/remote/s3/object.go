@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
 	"io"
@@ -13,6 +14,8 @@ import (
 	"path"
 	"strings"
 	"sync/atomic"
+
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
 const (
@@ -28,30 +31,39 @@ type object struct {
 	isConditional    bool // it must not replace another object
 }
 
-// metadata returns the headers of the request that starts to write the object.
-func (o object) metadata() http.Header {
-	return http.Header{
-		"Content-Type":    {cmp.Or(mime.TypeByExtension(path.Ext(o.key)), "application/octet-stream")},
-		fingerprintHeader: {o.fingerprint},
-	}
+func (o object) contentType() string {
+	return cmp.Or(mime.TypeByExtension(path.Ext(o.key)), "application/octet-stream")
 }
 
-// withCondition adds the header for the request that makes the object visible.
-func (o object) withCondition(h http.Header) http.Header {
+func (o object) metadata() map[string]string {
+	return map[string]string{fingerprintName: o.fingerprint}
+}
+
+// ifNoneMatch returns the condition for the request that makes the object visible, or nil.
+func (o object) ifNoneMatch() *string {
 	if o.isConditional {
-		h.Set("If-None-Match", "*")
+		return new("*")
 	}
-	return h
+	return nil
 }
 
 // put writes an object with one request. It returns nil only if the store has proven that it has it.
 func (b *Bucket) put(ctx context.Context, o object, body payload) error {
 	return b.objectChecksum.try(func(useMD5 bool) error {
-		header := o.withCondition(o.metadata())
-		if err := body.addChecksum(header, useMD5); err != nil {
+		sha256Sum, md5Sum, err := body.checksums(useMD5)
+		if err != nil {
 			return err
 		}
-		res, err := b.client.send(ctx, request{op: putObject, key: o.key, header: header, body: body})
+		_, res, err := send(ctx, b.client, b.client.api.PutObject, &awss3.PutObjectInput{
+			Bucket:         &b.client.bucket,
+			Key:            &o.key,
+			Body:           body.content,
+			ContentType:    new(o.contentType()),
+			Metadata:       o.metadata(),
+			IfNoneMatch:    o.ifNoneMatch(),
+			ChecksumSHA256: sha256Sum,
+			ContentMD5:     md5Sum,
+		}, extras{body: body})
 		if err != nil {
 			return err
 		}
@@ -114,20 +126,29 @@ func (c *checksumChoice) try(write func(useMD5 bool) error) error {
 	return err
 }
 
-func (p payload) addChecksum(h http.Header, useMD5 bool) error {
+// payload is the body of a request and its SHA-256.
+type payload struct {
+	content *io.SectionReader
+	digest  [32]byte
+}
+
+func payloadOf(content []byte) payload {
+	return payload{io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content))), sha256.Sum256(content)}
+}
+
+// checksums returns the checksum to send, and nil for the other one.
+func (p payload) checksums(useMD5 bool) (sha256Sum, md5Sum *string, err error) {
 	if !useMD5 {
-		h.Set(checksumHeader, p.checksum())
-		return nil
+		return new(p.checksum()), nil, nil
 	}
 	sum, err := p.md5()
-	h.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum))
-	return err
+	return nil, new(base64.StdEncoding.EncodeToString(sum)), err
 }
 
 func (p payload) checksum() string { return base64.StdEncoding.EncodeToString(p.digest[:]) }
 
 func (p payload) md5() ([]byte, error) {
 	h := md5.New()
-	_, err := io.Copy(h, p.open())
+	_, err := io.Copy(h, io.NewSectionReader(p.content, 0, p.content.Size()))
 	return h.Sum(nil), err
 }

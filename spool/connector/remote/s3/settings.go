@@ -11,11 +11,13 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
@@ -52,11 +54,13 @@ type Config struct {
 	ProgressTimeout time.Duration
 }
 
+var bucketName = regexp.MustCompile(`^[A-Za-z0-9][\w.-]+[A-Za-z0-9]$`)
+
 // splitURL returns the bucket and the prefix, which is empty or ends in a slash.
 func splitURL(text string) (bucket, prefix string, err error) {
 	rest, ok := strings.CutPrefix(text, "s3://")
 	bucket, prefix, _ = strings.Cut(rest, "/")
-	if !ok || strings.ContainsAny(bucket, ":@") || s3utils.CheckValidBucketName(bucket) != nil {
+	if !ok || len(bucket) > 63 || !bucketName.MatchString(bucket) {
 		return "", "", errors.New("the URL has no valid bucket name: use s3://BUCKET/PREFIX, and give the server with --endpoint")
 	}
 	if prefix = strings.TrimSuffix(prefix, "/"); prefix == "" {
@@ -70,64 +74,50 @@ func splitURL(text string) (bucket, prefix string, err error) {
 
 // settings are the values that the flags, the variables and the profile yield together.
 type settings struct {
-	endpoint   endpoint // without the bucket
+	endpoint   endpoint
 	region     string
 	caBundle   string
 	prefersMD5 bool
 }
 
-func resolve(cfg Config) (s settings, err error) {
-	p, err := readProfile()
+// resolve returns the settings. They are also valid with a missingError.
+func resolve(cfg Config) (settings, error) {
+	env, err := config.NewEnvConfig()
 	if err != nil {
-		return s, err
+		return settings{}, err
 	}
-	var errs []error
-	// choice returns the value of a variable or else of a setting, which must be one of the allowed ones.
-	choice := func(allowed []string, variable string, names ...string) string {
-		source := variable
-		value := os.Getenv(variable)
-		for _, name := range names {
-			if value == "" {
-				source = fmt.Sprintf("%s in the AWS profile %s", name, p.name)
-				value = p.settings[name]
-			}
+	p, err := loadProfile(env)
+	if err != nil {
+		return settings{}, err
+	}
+	s := settings{
+		region:     cmp.Or(cfg.Region, env.Region, p.Region),
+		caBundle:   cmp.Or(env.CustomCABundle, p.CustomCABundle),
+		prefersMD5: cmp.Or(env.RequestChecksumCalculation, p.RequestChecksumCalculation) == aws.RequestChecksumCalculationWhenRequired,
+		endpoint: endpoint{
+			style:     strings.ToLower(p.value("addressing_style")),
+			dualStack: cmp.Or(env.UseDualStackEndpoint, p.UseDualStackEndpoint),
+			fips:      cmp.Or(env.UseFIPSEndpoint, p.UseFIPSEndpoint),
+		},
+	}
+	if !slices.Contains([]string{"", "auto", "path", "virtual"}, s.endpoint.style) {
+		return s, fmt.Errorf("addressing_style in the AWS profile %s must be auto or path or virtual", p.Profile)
+	}
+	outside := cmp.Or(cfg.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), env.BaseEndpoint)
+	address := cmp.Or(outside, p.Services.ServiceValues["s3"]["endpoint_url"], p.BaseEndpoint)
+	if outside == "" {
+		if err := p.checkNoStoreIsOverlooked(address, s.region); err != nil {
+			return s, fmt.Errorf("%w, so it is unclear in which store the files belong: correct that, or give --endpoint", err)
 		}
-		if value = strings.ToLower(value); value != "" && !slices.Contains(allowed, value) {
-			errs = append(errs, fmt.Errorf("%s must be %s", source, strings.Join(allowed, " or ")))
-		}
-		return value
 	}
-	isTrue := func(variable string, names ...string) bool {
-		return choice([]string{"true", "false"}, variable, names...) == "true"
+	if address == "" {
+		return s, nil
 	}
-	s.region = cmp.Or(cfg.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p.settings["region"])
-	s.caBundle = cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.settings["ca_bundle"])
-	s.prefersMD5 = choice([]string{"when_supported", "when_required"},
-		"AWS_REQUEST_CHECKSUM_CALCULATION", "request_checksum_calculation") == "when_required"
-	s.endpoint = endpoint{
-		style:      choice([]string{"auto", "path", "virtual"}, "", "s3.addressing_style"),
-		dualStack:  isTrue("AWS_USE_DUALSTACK_ENDPOINT", "s3.use_dualstack_endpoint", "use_dualstack_endpoint"),
-		fips:       isTrue("AWS_USE_FIPS_ENDPOINT", "use_fips_endpoint"),
-		accelerate: isTrue("", "s3.use_accelerate_endpoint"),
+	if cfg.Endpoint == "" && aws.ToBool(cmp.Or(env.IgnoreConfiguredEndpoints, p.IgnoreConfiguredEndpoints)) {
+		return s, errors.New("an S3 endpoint is configured together with ignore_configured_endpoint_urls: choose the store with --endpoint")
 	}
-	choice([]string{"s3v4", "v4"}, "", "s3.signature_version")
-	if s.endpoint.fips && s.endpoint.accelerate {
-		errs = append(errs, errors.New("use_accelerate_endpoint cannot be combined with a FIPS endpoint"))
-	}
-	ignoresConfigured := isTrue("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "ignore_configured_endpoint_urls")
-	address, err := p.endpointURL(cfg.Endpoint)
-	switch {
-	case err != nil:
-	case address == "":
-		if err = p.checkAmazonIsMeant(s.region); err != nil {
-			err = fmt.Errorf("%w, so it is unclear whether the files belong in Amazon S3: correct that, or give --endpoint", err)
-		}
-	case ignoresConfigured && cfg.Endpoint == "":
-		err = errors.New("an S3 endpoint is configured together with ignore_configured_endpoint_urls: choose the store with --endpoint")
-	default:
-		s.endpoint.configured, err = parseEndpoint(address)
-	}
-	return s, cmp.Or(errors.Join(errs...), err)
+	s.endpoint.configured, err = parseEndpoint(address)
+	return s, err
 }
 
 // hasOnlyHost reports whether a URL has a host, but no user, path or query.
@@ -144,25 +134,6 @@ func parseEndpoint(address string) (*url.URL, error) {
 	// A proxy may remove the default port from the Host header, which is signed.
 	u.Host = strings.TrimSuffix(strings.ToLower(u.Host), map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
 	return u, nil
-}
-
-// endpointURL returns the configured endpoint, or "".
-func (p profile) endpointURL(flag string) (string, error) {
-	if address := cmp.Or(flag, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL")); address != "" {
-		return address, nil
-	}
-	name, services := p.services()
-	if name != "" && services == nil {
-		return "", fmt.Errorf("the AWS profile %s refers to [services %s], which %s does not have: add that section, or give --endpoint", p.name, name, p.config.path)
-	}
-	return cmp.Or(services["s3.endpoint_url"], p.settings["s3.endpoint_url"],
-		p.settings["s3api.endpoint_url"], p.settings["endpoint_url"]), nil
-}
-
-// services returns the section to which the profile refers for its endpoints.
-func (p profile) services() (name string, s section) {
-	name = p.settings["services"]
-	return name, p.config.sections["services "+name]
 }
 
 // newTransport returns a transport that honors the proxy variables.

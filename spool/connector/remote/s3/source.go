@@ -3,9 +3,9 @@ package s3
 import (
 	"bytes"
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"path"
@@ -14,7 +14,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go/encoding/httpbinding"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
@@ -52,27 +55,28 @@ func (s *Source) Close() error {
 // Location implements remote.Source. It has the form s3://BUCKET@HOST/PREFIX, because two stores can have buckets
 // of the same name. It omits the host for Amazon S3, which has many endpoints for one bucket.
 func (s *Source) Location() string {
-	e := s.client.endpoint
-	if e.configured == nil || s3utils.IsAmazonEndpoint(*e.configured) {
-		return "s3://" + e.bucket + "/" + s.prefix
+	configured := s.client.endpoint.configured
+	if configured == nil || isAmazonHost(configured.Hostname()) {
+		return "s3://" + s.client.bucket + "/" + s.prefix
 	}
-	return "s3://" + e.bucket + "@" + e.configured.Host + "/" + s.prefix
+	return "s3://" + s.client.bucket + "@" + configured.Host + "/" + s.prefix
 }
 
 // List implements remote.Source. With subdirectories it still needs only one listing, and so also
 // receives the keys that enter excludes.
 func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]remote.Entry) error) error {
-	query := url.Values{"list-type": {"2"}, "prefix": {s.prefix}, "encoding-type": {"url"}}
+	in := &awss3.ListObjectsV2Input{Prefix: &s.prefix}
 	if enter == nil {
-		query.Set("delimiter", "/")
+		in.Delimiter = new("/")
 	}
 	filter := directoryFilter{enter: enter, isEntered: true}
 	tokens := map[string]bool{"": true}
 	for {
-		var result listResult
+		var out *awss3.ListObjectsV2Output
 		var entries []remote.Entry
 		err := s.do(func() (err error) {
-			if result, entries, err = s.listPage(ctx, query, &filter); err == nil && *result.IsTruncated && tokens[result.NextContinuationToken] {
+			out, entries, err = s.listPage(ctx, in, &filter)
+			if err == nil && *out.IsTruncated && tokens[aws.ToString(out.NextContinuationToken)] {
 				return &remote.Failure{
 					Cause:  remote.Unsupported,
 					Reason: s.client.host() + " cannot continue a listing after its first pages",
@@ -89,61 +93,54 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 				return err
 			}
 		}
-		if !*result.IsTruncated {
+		if !*out.IsTruncated {
 			return nil
 		}
-		tokens[result.NextContinuationToken] = true
-		query.Set("continuation-token", result.NextContinuationToken)
+		tokens[*out.NextContinuationToken] = true
+		in.ContinuationToken = out.NextContinuationToken
 	}
 }
 
 // listPage requests one page of a listing, and returns it with the objects that pass the filter.
 func (s *Source) listPage(
-	ctx context.Context, query url.Values, filter *directoryFilter,
-) (result listResult, entries []remote.Entry, err error) {
-	res, err := s.client.send(ctx, request{op: listObjects, query: query})
+	ctx context.Context, in *awss3.ListObjectsV2Input, filter *directoryFilter,
+) (*awss3.ListObjectsV2Output, []remote.Entry, error) {
+	in.Bucket = &s.client.bucket
+	in.EncodingType = types.EncodingTypeUrl
+	out, res, err := send(ctx, s.client, s.client.api.ListObjectsV2, in, extras{})
 	if err != nil {
-		return result, nil, err
+		return nil, nil, err
 	}
-	if xml.Unmarshal(res.body, &result) != nil || result.IsTruncated == nil {
-		return result, nil, res.unproven()
+	if !res.isDocument("ListBucketResult") || out.IsTruncated == nil {
+		return nil, nil, res.unproven()
 	}
-	entries, ok := result.entries(s.prefix, filter)
+	entries, ok := entriesOf(out, s.prefix, filter)
 	if !ok {
-		return result, nil, res.unproven()
+		return nil, nil, res.unproven()
 	}
-	return result, entries, nil
+	return out, entries, nil
 }
 
-// listResult is a page of a listing.
-type listResult struct {
-	XMLName                             xml.Name `xml:"ListBucketResult"`
-	IsTruncated                         *bool
-	NextContinuationToken, EncodingType string
-	Contents                            []struct {
-		Key, ETag    string
-		Size         int64
-		LastModified time.Time
-	}
-}
-
-// entries returns the objects that pass the filter. It fails if the page does not fit the request.
-func (r *listResult) entries(prefix string, filter *directoryFilter) (entries []remote.Entry, ok bool) {
-	for _, o := range r.Contents {
+// entriesOf returns the objects that pass the filter. It fails if the page does not fit the request.
+func entriesOf(page *awss3.ListObjectsV2Output, prefix string, filter *directoryFilter) (entries []remote.Entry, ok bool) {
+	for _, o := range page.Contents {
+		key := aws.ToString(o.Key)
+		size := aws.ToInt64(o.Size)
 		var err error
-		if r.EncodingType == "url" { // some stores ignore the parameter
-			o.Key, err = url.QueryUnescape(o.Key)
+		if page.EncodingType == types.EncodingTypeUrl { // some stores ignore the parameter
+			key, err = url.QueryUnescape(key)
 		}
-		name, ok := strings.CutPrefix(o.Key, prefix)
-		isFolder := o.Size == 0 && strings.HasSuffix(o.Key, "/") // an empty object that stands for a directory
+		name, ok := strings.CutPrefix(key, prefix)
+		isFolder := size == 0 && strings.HasSuffix(key, "/") // an empty object that stands for a directory
 		switch {
-		case err != nil, !ok, o.Size < 0:
+		case err != nil, !ok, size < 0:
 			return nil, false
 		case isFolder, !filter.passes(name):
 		case !remote.IsRelativePath(name):
 			entries = append(entries, remote.Entry{Version: remote.Version{Name: name}, Kind: remote.Irregular, Problem: remote.NotARelativePath()})
 		default:
-			v := remote.Version{Name: strings.Clone(name), Size: o.Size, ModTime: o.LastModified.UTC().Truncate(time.Second), ETag: bareETag(o.ETag)}
+			modTime := aws.ToTime(o.LastModified).UTC().Truncate(time.Second)
+			v := remote.Version{Name: strings.Clone(name), Size: size, ModTime: modTime, ETag: bareETag(aws.ToString(o.ETag))}
 			entries = append(entries, remote.Entry{Version: v})
 		}
 	}
@@ -175,21 +172,17 @@ func (f *directoryFilter) passes(name string) bool {
 // optionalHeader remembers whether a store rejects a header that a request can do without.
 type optionalHeader struct{ isRejected atomic.Bool }
 
-// send sends a request with the header, and again without it if the store may have rejected it. An empty
-// value omits the header.
-func (o *optionalHeader) send(ctx context.Context, c *client, r request, name, value string) (*response, error) {
+// try calls request with the header added to others, and again without it if the store may have rejected it. An
+// empty value omits the header.
+func (o *optionalHeader) try(name, value string, others http.Header, request func(http.Header) (*response, error)) (*response, error) {
 	if value == "" || o.isRejected.Load() {
-		return c.send(ctx, r)
+		return request(others)
 	}
-	with := r
-	with.header = r.header.Clone()
-	if with.header == nil {
-		with.header = http.Header{}
-	}
-	with.header.Set(name, value)
-	res, err := c.send(ctx, with)
+	with := http.Header{name: {value}}
+	maps.Copy(with, others)
+	res, err := request(with)
 	if mayRejectHeader(err) {
-		if res, err = c.send(ctx, r); err == nil {
+		if res, err = request(others); err == nil {
 			o.isRejected.Store(true)
 		}
 	}
@@ -224,7 +217,7 @@ func (s *Source) failure(err error) error {
 	if !ok {
 		return s.client.failure(err)
 	}
-	f := e.failure(s.client.endpoint.bucket)
+	f := e.failure(s.client.bucket)
 	switch {
 	case e.op == listObjects && f.Cause == remote.Missing:
 		f.MayConcernFile = false
@@ -271,7 +264,9 @@ func (s *Source) remove(ctx context.Context, v remote.Version) error {
 	if _, err := s.verify(ctx, v); err != nil { // many stores ignore If-Match in a deletion
 		return err
 	}
-	res, err := s.deleteCondition.send(ctx, s.client, request{op: deleteObject, key: s.prefix + v.Name}, "If-Match", condition(v))
+	res, err := s.deleteCondition.try("If-Match", aws.ToString(condition(v)), nil, func(h http.Header) (*response, error) {
+		return s.client.delete(ctx, s.prefix+v.Name, h)
+	})
 	if err == nil && len(bytes.TrimSpace(res.body)) > 0 {
 		return res.unproven()
 	}
@@ -338,12 +333,17 @@ func (s *Source) copy(ctx context.Context, v remote.Version, original http.Heade
 		}
 	}
 	header.Set(fingerprintHeader, o.fingerprint)
-	header.Set("X-Amz-Metadata-Directive", "REPLACE")
-	header.Set("X-Amz-Copy-Source", s3utils.EncodePath("/"+s.client.endpoint.bucket+"/"+s.prefix+v.Name))
-	if etag := condition(v); etag != "" {
-		header.Set("X-Amz-Copy-Source-If-Match", etag)
+	in := &awss3.CopyObjectInput{
+		Bucket:            &s.client.bucket,
+		Key:               &o.key,
+		CopySource:        new(httpbinding.EscapePath("/"+s.client.bucket+"/"+s.prefix+v.Name, false)),
+		CopySourceIfMatch: condition(v),
+		MetadataDirective: types.MetadataDirectiveReplace,
 	}
-	res, err := s.copyCondition.send(ctx, s.client, request{op: copyObject, key: o.key, header: header}, "If-None-Match", "*")
+	res, err := s.copyCondition.try("If-None-Match", "*", header, func(h http.Header) (*response, error) {
+		_, res, err := send(ctx, s.client, s.client.api.CopyObject, in, extras{header: h})
+		return res, err
+	})
 	if statusOf(err) == http.StatusPreconditionFailed { // either condition may have failed
 		if who, headErr := s.client.ownerOf(ctx, o); who != noOwner || headErr != nil {
 			return who, headErr
@@ -352,5 +352,8 @@ func (s *Source) copy(ctx context.Context, v remote.Version, original http.Heade
 	if err != nil {
 		return noOwner, err
 	}
-	return thisFile, res.decode("CopyObjectResult", nil)
+	if !res.isDocument("CopyObjectResult") {
+		return noOwner, res.unproven()
+	}
+	return thisFile, nil
 }

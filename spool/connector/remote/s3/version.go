@@ -3,10 +3,11 @@ package s3
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+
+	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
@@ -41,8 +42,8 @@ func (s *Source) compare(ctx context.Context, v remote.Version, matches func(rem
 		return nil, remote.ErrChanged
 	}
 	// A key sorts before all other keys that begin with it.
-	query := url.Values{"list-type": {"2"}, "prefix": {s.prefix + v.Name}, "delimiter": {"/"}, "encoding-type": {"url"}}
-	_, entries, err := s.listPage(ctx, query, &directoryFilter{enter: func(string) bool { return true }, isEntered: true})
+	in := &awss3.ListObjectsV2Input{Prefix: new(s.prefix + v.Name), Delimiter: new("/")}
+	_, entries, err := s.listPage(ctx, in, &directoryFilter{enter: func(string) bool { return true }, isEntered: true})
 	switch {
 	case err != nil && statusOf(err)/100 != 4: // a policy or a directory bucket may reject this prefix
 		return nil, err
@@ -57,9 +58,13 @@ func (s *Source) head(ctx context.Context, name string) (res *response, err erro
 	if !remote.IsRelativePath(name) {
 		return nil, remote.NotARelativePath()
 	}
+	in := &awss3.HeadObjectInput{Bucket: &s.client.bucket, Key: new(s.prefix + name)}
 	for _, encoding := range encodings {
-		r := request{op: headObject, key: s.prefix + name, header: http.Header{"Accept-Encoding": {encoding}}}
-		if res, err = s.checksumMode.send(ctx, s.client, r, checksumModeHeader, "ENABLED"); err != nil || !res.isTranscoded() {
+		res, err = s.readWithChecksum(encoding, func(h http.Header) (*response, error) {
+			_, res, err := send(ctx, s.client, s.client.api.HeadObject, in, extras{header: h})
+			return res, err
+		})
+		if err != nil || !res.isTranscoded() {
 			break
 		}
 	}
@@ -67,6 +72,12 @@ func (s *Source) head(ctx context.Context, name string) (res *response, err erro
 		return nil, remote.ErrGone
 	}
 	return res, err
+}
+
+// readWithChecksum calls request with the headers that ask for an encoding and for the object's checksum. The
+// field ChecksumMode of the SDK's input would make the SDK verify the content too.
+func (s *Source) readWithChecksum(encoding string, request func(http.Header) (*response, error)) (*response, error) {
+	return s.checksumMode.try("X-Amz-Checksum-Mode", "ENABLED", http.Header{"Accept-Encoding": {encoding}}, request)
 }
 
 // version returns the version that the headers describe, without its size.
@@ -84,10 +95,10 @@ func (r *response) isTranscoded() bool {
 
 func bareETag(etag string) string { return strings.Trim(strings.TrimPrefix(etag, "W/"), `"`) }
 
-// condition returns the value of an If-Match header, or "" if the store has no ETags.
-func condition(v remote.Version) string {
+// condition returns the value of an If-Match header, or nil if the store has no ETags.
+func condition(v remote.Version) *string {
 	if v.ETag == "" {
-		return ""
+		return nil
 	}
-	return `"` + v.ETag + `"`
+	return new(`"` + v.ETag + `"`)
 }
