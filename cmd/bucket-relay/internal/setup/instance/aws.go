@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -64,7 +65,7 @@ func (p *Plan) inherit(selects func(name string) bool) {
 }
 
 // onlyProfile removes the other profiles from a credentials file. A file without the profile stays whole, because a
-// credential_process may use any of its profiles.
+// credential_process may use any of its profiles. So does a file whose profile assumes a role with another one.
 func onlyProfile(text []byte, profile string) (kept []byte) {
 	section, isFound := "", false
 	for line := range strings.Lines(string(spool.DecodeBOM(text))) {
@@ -75,7 +76,7 @@ func onlyProfile(text []byte, profile string) (kept []byte) {
 			kept = append(kept, line...)
 		}
 	}
-	if !isFound {
+	if !isFound || bytes.Contains(kept, []byte("source_profile")) {
 		return text
 	}
 	return kept

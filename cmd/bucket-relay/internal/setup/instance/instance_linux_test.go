@@ -89,6 +89,10 @@ func TestServiceGetsOnlyItsAWSProfile(t *testing.T) {
 	if got := p.credentials[p.Variables["AWS_SHARED_CREDENTIALS_FILE"]]; err != nil || string(got) != "[partner]\na = 2\n" || p.Variables["AWS_PROFILE"] != "partner" {
 		t.Errorf("got %q, %v", got, err)
 	}
+	const withRole = "[base]\na = 1\n[partner]\nsource_profile = base\n"
+	if got := onlyProfile([]byte(withRole), "partner"); string(got) != withRole {
+		t.Errorf("a profile with a role: got %q", got)
+	}
 	p = newTestPlan()
 	if p.Variables["AWS_CONFIG_FILE"] = home + "/missing"; p.InheritAWS() == nil {
 		t.Error("a missing file is accepted")
