@@ -85,13 +85,28 @@ func (p profile) lines(yield func(name, value string) bool) {
 		isMeant := true
 		for line := range strings.Lines(f.text) {
 			if section := sectionLine.FindStringSubmatch(line); section != nil && !strings.ContainsAny(section[0], "#;") {
-				isMeant = strings.EqualFold(section[1], p.Profile) || section[1] == "DEFAULT"
+				isMeant = strings.EqualFold(section[1], p.Profile) || section[1] == "DEFAULT" || p.isUnusedServices(section[1])
 			}
 			if setting := settingLine.FindStringSubmatch(line); isMeant && setting != nil && !yield(strings.ToLower(setting[1]), setting[2]) {
 				return
 			}
 		}
 	}
+}
+
+// isUnusedServices reports whether a section is a [services NAME] to which no profile refers.
+func (p profile) isUnusedServices(section string) bool {
+	name, isServices := strings.CutPrefix(section, "services ")
+	if !isServices {
+		return false
+	}
+	for line := range strings.Lines(p.configFile.text) {
+		setting := settingLine.FindStringSubmatch(line)
+		if setting != nil && strings.EqualFold(setting[1], "services") && setting[2] == strings.TrimSpace(name) {
+			return false
+		}
+	}
+	return true
 }
 
 // value returns a setting of the AWS CLI that the SDK lacks, or "".

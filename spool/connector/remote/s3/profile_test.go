@@ -46,6 +46,7 @@ func TestASettingThatIsNotUnderstoodNeverSelectsAmazon(t *testing.T) {
 		{config: "[profile \"a\"]\n" + store, credentials: "[a]\n", variable: "AWS_PROFILE=a", want: "no effect"},
 		{config: "[DEFAULT]\n" + store + "[profile a]\n", variable: "AWS_PROFILE=a", want: "no effect"},
 		{config: "[default]\noutput =\n  " + store, want: "no effect"},
+		{config: "[default]\n[services x]\ns3 =\n  " + store, want: "no effect"},
 		{config: "[default]\nservices = x\n", want: "[services x]"},
 		{config: "[default]\nservices =\n  s3 =\n    " + store, want: "no effect"},
 		{config: "[default]\nservices = x\n[services x]\n" + store, want: "indented endpoint_url"},
