@@ -44,8 +44,8 @@ set_up_disks() {
   on a 'sudo bucket-relay join a.invite --send files=/disk/spool --send usb=$HOME/usb-out --user alice --start' >/dev/null
 }
 
-# use_released_drop_in gives b the settings that version 0.5.0 wrote.
-use_released_drop_in() {
+# use_stored_drop_in gives b the drop-in that version 0.5.0 stored. No upgrade rewrites that file.
+use_stored_drop_in() {
   on b 'printf "%s\n" [Service] User=$(id -u) Group=$(id -g) ProtectHome=tmpfs ReadWritePaths=\"-/disk/spool\" BindPaths=\"-$HOME/usb\" |
     sudo tee /etc/systemd/system/bucket-relay.service.d/50-setup.conf >/dev/null; sudo systemctl daemon-reload; sudo systemctl restart bucket-relay'
 }
@@ -70,7 +70,7 @@ disks() {
   on b 'sudo mount first.img /disk; sudo mount stick.img usb'
   arrives '/disk/spool/remounted.data usb/remounted.usb'
 
-  use_released_drop_in
+  use_stored_drop_in
   unmount_inboxes swapped
   on b 'sudo mount second.img /disk'
   follow_remedy b

@@ -58,20 +58,3 @@ keeps_configuration() {
   "install_$1" "$3"
   [[ $(configuration_state) == "$want" ]] || fail "installing $3 again has changed the configuration"
 }
-
-# warns_without_mount_table checks the warning of a service whose unit lacks the host's mount table. It needs systemd.
-warns_without_mount_table() {
-  local old=/etc/systemd/system/bucket-relay.service.d/old.conf
-  ! warns_of_old_unit || fail "the node warns of the current unit"
-  mkdir -p "${old%/*}"
-  printf '%s\n' '[Service]' StandardInput=null >$old
-  systemctl daemon-reload
-  systemctl restart bucket-relay
-  eventually "the node warns of the old unit" warns_of_old_unit
-  rm $old
-  systemctl daemon-reload
-  systemctl restart bucket-relay
-  eventually "the node is ready" bucket-relay status
-}
-
-warns_of_old_unit() { [[ $(journalctl --identifier bucket-relay) == *'cannot detect that the host unmounts'* ]]; }

@@ -11,14 +11,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// deliverWithCompression sends a backlog of small files from a node with
-// `compress: always`, or from a released node. It returns the uploading node.
+// deliverWithCompression sends a backlog of small files from a node with `compress: always`. It returns that node.
 func deliverWithCompression(w *world, in *inbox, uploaderBin, collectorBin string) *node {
 	w.t.Helper()
-	out := w.outbox("out", in.cluster)
-	if uploaderBin == "" {
-		out.options = []string{"compress: always"}
-	}
+	out := w.outbox("out", in.cluster, "compress: always")
 	up, down := w.node("up", out), w.node("down", in)
 	up.bin, down.bin = uploaderBin, collectorBin
 	var names []string
@@ -51,20 +47,17 @@ func wantOneDecline(t *testing.T, up *node) {
 	}
 }
 
-func TestReleasedCollectorDeclinesCompression(t *testing.T) {
+func TestReleasedAndCurrentNodesCompress(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
+	t.Parallel()
+	released := previousBinary(t)
+	for _, bins := range [][2]string{{released, ""}, {"", released}} {
 		w := newWorld(t)
-		wantOneDecline(t, deliverWithCompression(w, w.inbox("c1", "json"), "", rel.binary(t)))
-	})
-}
-
-func TestReleasedUploaderSendsMultipartBatches(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
-		w := newWorld(t)
-		deliverWithCompression(w, w.inbox("c1", "json"), rel.binary(t), "")
-	})
+		up := deliverWithCompression(w, w.inbox("c1", "json"), bins[0], bins[1])
+		if strings.Contains(up.output(), "sending without compression") {
+			t.Errorf("the collector has declined compression:\n%s", up.output())
+		}
+	}
 }
 
 func TestHTTPProxyDeclinesCompression(t *testing.T) {

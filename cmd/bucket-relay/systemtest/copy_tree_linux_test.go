@@ -93,48 +93,20 @@ func TestCopiedBaseBackupStarts(t *testing.T) {
 	}
 }
 
-func TestReleasedInboxGetsATreeAfterItsUpgrade(t *testing.T) {
-	forEachReleaseBefore(t, seventhRelease, func(t *testing.T, rel release) {
-		released := rel.binary(t)
-		w := newWorld(t)
-		copied := w.mkdir("copied")
-		mustRunScript(t, copied, "mkdir empty sub; echo 1 | tee .env sub/a run; chmod +x run")
-		in, out := w.inbox("in", "c"), w.outbox("out", "c", fmt.Sprintf("copy: %q", copied), "tree: true")
-		up, down := w.node("up", out), w.node("down", in)
-		current := down.bin
-		down.bin = released
-		down.startReady()
-		up.startReady()
-		up.command("wait")
-		up.awaitMatch("spools", "4 entries", "c,tree")
-		if got := inboxNames(t, in); len(got) != 1 || got[0] != "run" {
-			t.Errorf("the inbox has %q", got)
-		}
-
-		down.stop()
-		down.bin = current
-		in.options = append(in.options, "tree: true")
-		down.startReady()
-		up.command("wait", "--strict")
-		checkSameTree(t, copied, in.dir)
-	})
-}
-
 func TestReleasedAndCurrentNodesCopyATree(t *testing.T) {
-	forEachReleaseSince(t, seventhRelease, func(t *testing.T, rel release) {
-		for _, behind := range []string{"up", "down"} {
-			t.Run("released "+behind, func(t *testing.T) {
-				released := rel.binary(t)
-				w := newWorld(t)
-				copied := w.mkdir("copied")
-				w.writeEntries(copied, treeEntries("sub")...)
-				in, out := w.inbox("in", "c", "tree: true"), w.outbox("out", "c", fmt.Sprintf("copy: %q", copied), "tree: true")
-				up, down := w.node("up", out), w.node("down", in)
-				map[string]*node{"up": up, "down": down}[behind].bin = released
-				startAll(down, up)
-				up.command("wait", "--strict")
-				checkSameTree(t, copied, in.dir)
-			})
-		}
-	})
+	t.Parallel()
+	for _, behind := range []string{"up", "down"} {
+		t.Run("released "+behind, func(t *testing.T) {
+			released := previousBinary(t)
+			w := newWorld(t)
+			copied := w.mkdir("copied")
+			w.writeEntries(copied, treeEntries("sub")...)
+			in, out := w.inbox("in", "c", "tree: true"), w.outbox("out", "c", fmt.Sprintf("copy: %q", copied), "tree: true")
+			up, down := w.node("up", out), w.node("down", in)
+			map[string]*node{"up": up, "down": down}[behind].bin = released
+			startAll(down, up)
+			up.command("wait", "--strict")
+			checkSameTree(t, copied, in.dir)
+		})
+	}
 }

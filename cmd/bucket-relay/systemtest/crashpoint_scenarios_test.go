@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
@@ -29,10 +28,6 @@ var oneByOne = scenario{
 		r.awaitDelivered()
 	},
 }
-
-// letInboxesIdle sleeps until an inbox of versions 0.3.0 to 0.7.0 counts as idle, so that the next file
-// takes their path for single files. It has to sleep, because that state cannot be observed from outside.
-func letInboxesIdle() { <-time.After(10 * time.Millisecond) }
 
 // pair creates one outbox, one inbox and a node for each. The options apply to the outbox.
 func (r *crashRun) pair(options ...string) {

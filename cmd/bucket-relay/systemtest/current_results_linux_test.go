@@ -180,19 +180,12 @@ func TestResultsThatRulesDivideDoNotWaitForEachOther(t *testing.T) {
 	f.wantOnlyResults("song.flac")
 }
 
-// A result of version 0.11.0 states no run.
-func TestReleasedResultsArriveAsInAPlainInbox(t *testing.T) {
+func TestReleasedAndCurrentNodesAgreeOnTheRunOfAResult(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-		f := configureResultsFarm(t)
-		f.workerBin = rel.binary(t)
+	forEachMixedFarm(t, configureResultsFarm, func(_ *testing.T, f *farm) {
 		f.hub.startReady()
 		f.invite()
 		f.startWorker(copyJob...)
-		for _, name := range []string{"film.nfo", "film.mkv"} {
-			f.submit(name)
-			f.mustRun("wait", "--processed")
-		}
-		f.wantOnlyResults("film.out", "film~2.out")
+		checkNameConflict(f)
 	})
 }

@@ -58,7 +58,7 @@
 //
 // Some full tests are skipped unless a variable names the programs that they run:
 //
-//   - BUCKET_RELAY_RELEASED=$(.ci/released) names the released binaries, for the tests TestReleased*.
+//   - BUCKET_RELAY_RELEASED=$(.ci/released) names the previous release, for the TestReleased* that run it.
 //   - BUCKET_RELAY_HAPROXY names the binary of HAProxy, for the tests in proxy_test.go.
 //   - BUCKET_RELAY_ORIGINAL names a checkout of bucket-relay for Node.js, with lib and node_modules, for the
 //     tests TestNodeJS*. The default is ../shared/original. They also need node in PATH. The tests TestLegacy* use

@@ -386,16 +386,11 @@ func (o *outbox) awaitClaimed(n int) {
 	})
 }
 
-// staged lists the inbox's stage files, except the two that an idle inbox of versions 0.3.0 to 0.7.0
-// keeps: the spare file for the next single file, and probe.new for that file's ledger row.
+// staged lists the inbox's stage files.
 func (in *inbox) staged() []string {
 	in.t.Helper()
-	return slices.DeleteFunc(listFiles(in.t, filepath.Join(in.dir, ".relay", "stage")), func(name string) bool {
-		return name == "probe.new" || name == spareFile
-	})
+	return listFiles(in.t, filepath.Join(in.dir, ".relay", "stage"))
 }
-
-const spareFile = "plain.00000000000000000000000000000001"
 
 // checkStage waits until no stage file is left. It fails if one was orphaned.
 func (in *inbox) checkStage() {

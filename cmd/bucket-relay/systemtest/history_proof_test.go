@@ -158,9 +158,8 @@ func TestReplacedNodeIsAGap(t *testing.T) {
 	}
 }
 
-// A killed collector leaves a PREPARED row. The other version must open it, and the new version must not
-// list the file again.
-func TestReleasedCollectorIsKilledAroundAnUpgrade(t *testing.T) {
+// A killed collector leaves a PREPARED row. The current version must open it, and must not list the file again.
+func TestReleasedCollectorIsKilledBeforeAnUpgrade(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
@@ -168,7 +167,7 @@ func TestReleasedCollectorIsKilledAroundAnUpgrade(t *testing.T) {
 	up, down := w.node("up", out), w.node("down", in)
 	files, current := newProducer(t, out.dir, newSamples(1)), relayBinary(t)
 	up.startReady()
-	for i, bin := range []string{thirdRelease.binary(t), current, thirdRelease.binary(t), current} {
+	for i, bin := range []string{previousBinary(t), current, current} {
 		started := time.Now()
 		down.bin = bin
 		down.startReady()
@@ -183,7 +182,7 @@ func TestReleasedCollectorIsKilledAroundAnUpgrade(t *testing.T) {
 		})
 		down.kill()
 	}
-	if got, err := filepath.Glob(filepath.Join(in.dir, "*.json")); err != nil || len(got) != 4 {
+	if got, err := filepath.Glob(filepath.Join(in.dir, "*.json")); err != nil || len(got) != 3 {
 		t.Errorf("the inbox has %q", got)
 	}
 }

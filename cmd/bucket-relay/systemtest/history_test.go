@@ -1,14 +1,10 @@
 package systemtest
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
@@ -61,65 +57,18 @@ func TestHistoryListsTheDeliveriesOfAllNodes(t *testing.T) {
 	}
 }
 
-// A release archives three versions of a file. After the upgrade they are resent under their name.
-func TestReleasedArchiveIsResent(t *testing.T) {
+func TestReleasedAndCurrentNodesShareTheirHistory(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
-		w := newWorld(t)
-		archive := w.mkdir("sent")
-		out, in := w.outbox("out", "c", fmt.Sprintf("after: { archive: %q }", archive)), w.inbox("c_1", "c", "on_conflict: replace")
-		up, down := w.node("up", out), w.node("down", in)
-		up.bin = r.binary(t)
-		down.startReady()
-		up.startReady()
-		for _, text := range []string{"1", "22", "333"} {
-			newProducer(t, out.dir, newSamples(1)).rename("stock.csv", []byte(text))
-			nodetest.Within(t, waitLimit, "the archive", func() (bool, string) {
-				names := listFiles(t, archive)
-				return len(names) == len(text), fmt.Sprint(names)
-			})
-		}
-		for _, command := range [][]string{{"history"}, {"resend", "--since", "1h", "--yes"}} {
-			if code, _, errText := up.runCommand(command...); code != 1 || !strings.Contains(errText, "older version") {
-				t.Errorf("%s against the release: %d %s", command[0], code, errText)
-			}
-		}
-		up.stop()
-		if err := os.Remove(filepath.Join(in.dir, "stock.csv")); err != nil {
-			t.Fatal(err)
-		}
-		up.bin = ""
-		up.startReady()
-		if code, text, errText := up.runCommand("resend", "--since", "1h", "--match", "stock.csv", "--yes"); code != 0 || text != "3 files queued\n" {
-			t.Fatalf("%d %s%s", code, text, errText)
-		}
-		versions := []string{`.* 1  \S+  stock.csv`, `.* 2  \S+  stock.csv`, `.* 3  \S+  stock.csv`}
-		down.awaitHistory(append(versions, versions...)...)
-		if r != firstRelease { // which has no history
-			up.awaitHistory(append(versions, versions...)...)
-		}
-		if text, err := os.ReadFile(filepath.Join(in.dir, "stock.csv")); string(text) != "333" {
-			t.Errorf("the inbox has %q, %v", text, err)
-		}
-	})
-}
-
-func TestReleasedNodeIsNamedInTheHistory(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
-		w := newWorld(t)
-		out := w.outbox("out", "c")
-		n1, old := w.member("n1", out), w.member("old", w.netInbox("c_1", "c"))
-		old.bin = r.binary(t)
-		bootstrapTogether(n1, old)
-		startAll(n1, old)
-		n1.awaitCollectors("c_1")
-		newProducer(t, out.dir, newSamples(1)).rename("a", []byte("hello"))
-		if errText := n1.awaitHistory(`n1 +c on old .*  a`); !strings.Contains(errText, "old: runs an older version") {
-			t.Errorf("history: %q", errText)
-		}
-		if code, _, errText := n1.runCommand("trace", "a*"); code != 0 || !strings.Contains(errText, "old: runs an older version") {
-			t.Errorf("trace: %d %q", code, errText)
-		}
-	})
+	t.Parallel()
+	w := newWorld(t)
+	out := w.outbox("out", "c")
+	n1, old := w.member("n1", out), w.member("old", w.netInbox("c_1", "c"))
+	old.bin = previousBinary(t)
+	bootstrapTogether(n1, old)
+	startAll(n1, old)
+	n1.awaitCollectors("c_1")
+	newProducer(t, out.dir, newSamples(1)).rename("a", []byte("hello"))
+	for _, n := range []*node{n1, old} {
+		n.awaitHistory(`n1 +c on old .*  a`)
+	}
 }

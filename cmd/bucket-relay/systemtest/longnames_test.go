@@ -44,30 +44,6 @@ func TestLongNamesAreDelivered(t *testing.T) {
 	}
 }
 
-func TestReleasedCollectorGetsLongNamesAfterItsUpgrade(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	w := newWorld(t)
-	in, out := w.inbox("in", "c"), w.outbox("out", "c")
-	up, down := w.node("up", out), w.node("down", in)
-	currentBin := down.bin
-	down.bin = releasedBinary(t)
-	down.startReady()
-	up.startReady()
-	for _, name := range []string{longestName, markedName, "short"} {
-		out.put(name)
-	}
-	in.awaitFile("short")
-	if remedy := up.stuckFor("in"); !strings.Contains(remedy, "upgrade") {
-		t.Errorf("remedy %q", remedy)
-	}
-	down.bin = currentBin
-	down.stop()
-	down.startReady()
-	in.awaitFile(longestName)
-	in.awaitFile(markedName)
-}
-
 // The Node.js collector keeps percent-escapes. If they make a name too long for the file
 // system, it responds "success" and stores nothing.
 func TestNodeJSCollectorIsNotSentANameThatItWouldLose(t *testing.T) {
@@ -84,5 +60,20 @@ func TestNodeJSCollectorIsNotSentANameThatItWouldLose(t *testing.T) {
 	awaitNamed(t, dir, []string{"short"})
 	if remedy := up.stuckFor("legacy"); !strings.Contains(remedy, "Node.js") {
 		t.Errorf("remedy %q", remedy)
+	}
+}
+
+// The previous release sends such names only to a collector that announces its support for them.
+func TestReleasedSenderDeliversLongNamesAndDeepPaths(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	w := newWorld(t)
+	in, out := w.inbox("in", "c", "subdirectories: true"), w.outbox("out", "c", "subdirectories: true")
+	up, down := w.node("up", out), w.node("down", in)
+	up.bin = previousBinary(t)
+	startAll(down, up)
+	for _, name := range []string{longestName, markedName, strings.Repeat("d/", 40) + "deep"} {
+		out.put(name)
+		in.awaitFile(name)
 	}
 }

@@ -43,31 +43,6 @@ func streamFiles(t *testing.T, out *outbox, pace time.Duration) (check func(ins 
 	}
 }
 
-// A leader that runs 0.2.0 deletes the collectors of a replaced node, so they are missing from the
-// table until the new node registers them. A sender of the current version must keep using its
-// previous table during that gap, or files would skip those collectors.
-func TestReleasedLeaderLeavesNoGapForAReplacedNode(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	w := newWorld(t)
-	out, near, in := w.outbox("out", "c"), w.netInbox("near", "c"), w.netInbox("", "c")
-	nodes := []*node{w.member("n1", out, near), w.member("n2", in), w.member("n3")}
-	bootstrapTogether(nodes...)
-	nodes[2].bin = releasedBinary(t)
-	startAll(nodes...)
-	nodes[0].awaitIDs("c", 2)
-	nodetest.Within(t, waitLimit, "n3 to lead", func() (bool, string) {
-		_, response := nodes[0].httpDo("POST", "/v1/leader/transfer", `{"to":"n3"}`)
-		return leaderAmong(nodes...) == nodes[2], response
-	})
-	nodes[1].kill()
-	nodes[1].wipe()
-	check := streamFiles(t, out, 50*time.Millisecond)
-	nodes[1].start()
-	nodes[0].awaitCollectorsOf(nodes[1], 1)
-	check(near, in)
-}
-
 // A client node with a token cannot prove its old identity after a wipe. Its registration is
 // rejected until the operator runs `collectors rm`, which hands the collector to the waiting node
 // instead of deleting it.

@@ -135,42 +135,6 @@ func TestSitesContinueWithTheSuccessorOfTheOnlyMember(t *testing.T) {
 	}
 }
 
-// A site of release 0.4.0 states its network only when it sends a file.
-func TestReleasedSiteContinuesWithTheSuccessorOfTheOnlyMember(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	w := newWorld(t)
-	in, out := w.netInbox("", "orders"), w.outbox("orders", "orders")
-	hub := w.member("hub", in)
-	withKey(w.networkKey("key"), hub)
-	hub.startReady()
-	shop := w.site("shop", hub.invitedToken("shop", "--send", "orders"), []*node{hub}, out)
-	shop.bin = thirdRelease.binary(t)
-	shop.startReady()
-	snapshot := filepath.Join(w.dir, "network.snap")
-	hub.mustChange("snapshot", "save", snapshot)
-	for range 2 { // each restore advances the index by 10,000, as a long life of the network would
-		hub.mustChange("snapshot", "restore", snapshot)
-	}
-	hub.mustChange("clusters", "set", "orders", "--mode", "one")
-	shop.awaitBody("/v1/clusters", `"one"`)
-	out.put("before")
-	in.awaitFile("before")
-
-	hub.awaitNetworkFlag(in.dir)
-	hub.kill()
-	hub.wipe()
-	hub.start()
-	out.put("after")
-	hub.awaitOutput([]string{"sites", "adopt"}, "shop", "would form a new network")
-	hub.mustChange("sites", "adopt", "--yes") // opens the inbox, at which the site then states its network
-	hub.awaitOutput([]string{"status"}, "stuck", "shop", "bucket-relay sites adopt")
-	hub.awaitOutput([]string{"sites", "adopt"}, "would continue network "+shop.networkID())
-	hub.mustChange("sites", "adopt", "--yes")
-	in.awaitFile("after")
-	hub.awaitSite("shop", "recorded", func(s httpapi.Site) bool { return s.Rights != nil })
-}
-
 // The member that was reset has neither network.join nor a directory with the flag file, so it forms a second network.
 func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
 	tier.Full(t)
@@ -194,13 +158,13 @@ func TestResetMemberCannotAdoptTheSitesOfARunningNetwork(t *testing.T) {
 	}
 }
 
-// An adoption without a snapshot records [httpapi.ScopeUnknown], which release 0.5.0 does not know.
+// An adoption without a snapshot records [httpapi.ScopeUnknown].
 func TestReleasedMemberKeepsARightWithdrawnAfterAnAdoption(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
 	hub, old := w.member("hub"), w.member("old", w.netInbox("orders", "orders"), w.netInbox("alarms", "alarms"))
-	old.bin = fourthRelease.binary(t)
+	old.bin = previousBinary(t)
 	withKey(w.networkKey("key"), hub, old)
 	joinVia(hub, old)
 	hub.startReady()

@@ -81,5 +81,6 @@ func TestOrderedOutboxDeliversInOrder(t *testing.T) {
 
 func TestReleasedCollectorReceivesFilesInOrder(t *testing.T) {
 	tier.Full(t)
-	forEachRelease(t, func(t *testing.T, rel release) { deliverInOrder(t, rel.binary(t)) })
+	t.Parallel()
+	deliverInOrder(t, previousBinary(t))
 }

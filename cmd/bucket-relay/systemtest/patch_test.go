@@ -63,7 +63,7 @@ func (r *versionRun) has(content []byte) bool {
 func (r *versionRun) await(content []byte) {
 	r.t.Helper()
 	r.out.awaitEmpty(waitLimit)
-	nodetest.Within(r.t, waitLimit, "the version, without a dead letter", func() (bool, string) { // awaitEmpty misses the claims of 0.2.0
+	nodetest.Within(r.t, waitLimit, "the version, without a dead letter", func() (bool, string) {
 		return r.has(content) && len(r.out.dead()) == 0, fmt.Sprint(r.out.dead())
 	})
 }
@@ -228,60 +228,20 @@ func TestKillDuringAPatchLeavesAWholeVersion(t *testing.T) {
 	}
 }
 
-// The sender has a previous version, and a collector without patches takes over the address.
-func TestReleasedCollectorGetsWholeVersions(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, fifthRelease, func(t *testing.T, rel release) {
-		const size = 1 << 20
-		r := newVersionRun(t, asSlowLink)
-		r.begin(versionOf(1, size, ""))
-		r.up.stop()
-		r.down.stop()
-		r.in.dir = r.mkdir("released-inbox")
-		r.down = r.node("released", r.in)
-		r.down.bin = rel.binary(t)
-		r.down.startReady()
-		r.up.startReady()
-		r.wantWhole("the first version", versionOf(1, size, "a"))
-		r.wantWhole("the second version", versionOf(1, size, "b"))
-		if r.wantNoFailure(); len(r.cached()) > 0 {
-			t.Errorf("the outbox keeps %q", r.cached())
-		}
-	})
-}
-
-func TestReleasedSenderReplacesFilesAndIsUpgraded(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, fifthRelease, func(t *testing.T, rel release) {
-		const size = 1 << 20
-		r := newVersionRun(t)
-		r.up.bin = rel.binary(t)
-		r.begin(versionOf(1, size, ""))
-		r.drop(versionOf(1, size, "a"))
-		r.await(versionOf(1, size, "a"))
-		r.up.stop()
-		r.up.bin, r.out.options = "", append(r.out.options, asSlowLink)
-		r.up.startReady()
-		r.wantWhole("the first version after the upgrade", versionOf(2, size, "b"))
-		r.wantCost("the next version", versionOf(2, size, "c"), 1, 2000)
-	})
-}
-
 // A released sender patches a file at a current collector. Then the two nodes swap their versions.
 func TestReleasedAndCurrentNodesExchangePatches(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseSince(t, fifthRelease, func(t *testing.T, rel release) {
-		const size, request = 1 << 20, 2000
-		r := newVersionRun(t, asSlowLink)
-		r.up.bin = rel.binary(t)
-		r.begin(versionOf(1, size, ""))
-		r.wantCost("a change from the released sender", versionOf(1, size, "a"), 1, request)
-		r.up.stop()
-		r.down.stop()
-		r.up.bin, r.down.bin = "", rel.binary(t)
-		r.down.startReady()
-		r.up.startReady()
-		r.wantCost("a change for the released collector", versionOf(1, size, "b"), 1, request)
-		r.wantNoFailure()
-	})
+	t.Parallel()
+	const size, request = 1 << 20, 2000
+	r := newVersionRun(t, asSlowLink)
+	r.up.bin = previousBinary(t)
+	r.begin(versionOf(1, size, ""))
+	r.wantCost("a change from the released sender", versionOf(1, size, "a"), 1, request)
+	r.up.stop()
+	r.down.stop()
+	r.up.bin, r.down.bin = "", previousBinary(t)
+	r.down.startReady()
+	r.up.startReady()
+	r.wantCost("a change for the released collector", versionOf(1, size, "b"), 1, request)
+	r.wantNoFailure()
 }

@@ -182,38 +182,19 @@ func (w *world) webCertificate() string {
 	return path
 }
 
-// Release 0.4.0 is the first with tunnels.
 func TestReleasedAndCurrentNodesConnectByHostName(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseSince(t, thirdRelease, func(t *testing.T, r release) {
-		for _, bins := range [][2]string{{r.binary(t), relayBinary(t)}, {relayBinary(t), r.binary(t)}} {
-			w := newWorld(t)
-			centre, till, key := w.netInbox("centre", "up"), w.netInbox("till", "down"), w.networkKey("key")
-			hub := w.member("hub", centre, w.outbox("down", "down"))
-			withKey(key, hub)
-			shop := w.siteAt("shop", w.token(key, "send:up", "collect:down"), haproxy{}.start(w, hub), till, w.outbox("up", "up"))
-			hub.bin, shop.bin = bins[0], bins[1]
-			hub.startReady()
-			shop.startReady()
-			mustRelay(t, hub.outboxes[0], []*inbox{till}, 3)
-			mustRelay(t, shop.outboxes[0], []*inbox{centre}, 3)
-		}
-	})
-}
-
-func TestReleasedMemberBehindAProxyThatRoutesByName(t *testing.T) {
-	tier.Full(t)
 	t.Parallel()
-	w := newWorld(t)
-	hub, key := w.member("hub"), w.networkKey("key")
-	hub.bin = fifthRelease.binary(t)
-	withKey(key, hub)
-	hub.startReady()
-	token := w.token(key, "read")
-	if text, err := w.runAt(haproxy{name: "localhost"}.start(w, hub), token, "members"); err == nil || !strings.Contains(text, "also route member.relay.internal") {
-		t.Errorf("without a route for the fixed name: %v\n%s", err, text)
-	}
-	if text, err := w.runAt(haproxy{name: "localhost member.relay.internal"}.start(w, hub), token, "members"); err != nil {
-		t.Errorf("after the remedy: %v\n%s", err, text)
+	for _, bins := range [][2]string{{previousBinary(t), relayBinary(t)}, {relayBinary(t), previousBinary(t)}} {
+		w := newWorld(t)
+		centre, till, key := w.netInbox("centre", "up"), w.netInbox("till", "down"), w.networkKey("key")
+		hub := w.member("hub", centre, w.outbox("down", "down"))
+		withKey(key, hub)
+		shop := w.siteAt("shop", w.token(key, "send:up", "collect:down"), haproxy{}.start(w, hub), till, w.outbox("up", "up"))
+		hub.bin, shop.bin = bins[0], bins[1]
+		hub.startReady()
+		shop.startReady()
+		mustRelay(t, hub.outboxes[0], []*inbox{till}, 3)
+		mustRelay(t, shop.outboxes[0], []*inbox{centre}, 3)
 	}
 }

@@ -41,33 +41,22 @@ var archivedByAll = map[string]int{
 	"data-*/collectors.json":                 2,
 }
 
-// archivedBy adds the patterns that depend on a release's outbox layout.
-var archivedBy = map[release]map[string]int{
-	firstRelease: {
-		"out-out/.relay/claimed/*.all-*":       60, // a1 has them
-		"out-out/.relay/claimed/*.both-*":      20,
-		"out-out/.relay/claimed/*.old-*":       5,
-		"out-out/.relay/claimed/@o1/*.one-*":   1,
-		"out-out/.relay/claimed/@k?/*.key-*":   40,
-		"out-out/.relay/claimed/@h[23]/*":      2, // a retried dead letter
-		"out-out/.relay/dead/*.none-dead.json": 1,
-		"out-out/.relay/dead/*.json.json":      1,
-		"out-out/.relay/dead/*.half-dead":      1,
-		"out-cut/.relay/dead/.retry.*":         1, // a retry in progress
-		"out-cut/.relay/claimed/@h2/*":         1,
-		"out-marked/.relay/claimed/*":          2,
-		"out-member/.relay/claimed/*":          5,
-		"out-client/.relay/claimed/@*/*":       5,
-	},
-	secondRelease:  archivedQueues,
-	thirdRelease:   archivedQueues,
-	fourthRelease:  archivedQueues,
-	fifthRelease:   archivedQueues,
-	sixthRelease:   archivedQueues,
-	seventhRelease: archivedQueues,
-	eighthRelease:  archivedQueues,
-	ninthRelease:   archivedQueues,
-	tenthRelease:   archivedQueues,
+// archivedClaims has the patterns for the outbox of 0.2.0.
+var archivedClaims = map[string]int{
+	"out-out/.relay/claimed/*.all-*":       60, // a1 has them
+	"out-out/.relay/claimed/*.both-*":      20,
+	"out-out/.relay/claimed/*.old-*":       5,
+	"out-out/.relay/claimed/@o1/*.one-*":   1,
+	"out-out/.relay/claimed/@k?/*.key-*":   40,
+	"out-out/.relay/claimed/@h[23]/*":      2, // a retried dead letter
+	"out-out/.relay/dead/*.none-dead.json": 1,
+	"out-out/.relay/dead/*.json.json":      1,
+	"out-out/.relay/dead/*.half-dead":      1,
+	"out-cut/.relay/dead/.retry.*":         1, // a retry in progress
+	"out-cut/.relay/claimed/@h2/*":         1,
+	"out-marked/.relay/claimed/*":          2,
+	"out-member/.relay/claimed/*":          5,
+	"out-client/.relay/claimed/@*/*":       5,
 }
 
 // archivedQueues has the patterns for an outbox with one directory per queue.
@@ -92,8 +81,8 @@ var archivedQueues = map[string]int{
 // written. With -update, the test writes the archive first.
 func TestReleasedFixtureIsComplete(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, rel release) {
-		if *updateReleased {
-			makeReleased(t, rel)
+		if *updateReleased && rel == previousRelease {
+			makeReleased(t)
 		}
 		info, err := os.Stat(rel.archive())
 		if err != nil || info.Size() > maxReleasedArchive {
@@ -101,36 +90,44 @@ func TestReleasedFixtureIsComplete(t *testing.T) {
 		}
 		dir := t.TempDir()
 		unpackReleased(t, rel, dir)
-		parts := []map[string]int{archivedByAll, archivedBy[rel]}
-		if !rel.isBefore(sixthRelease) {
-			parts = append(parts, archivedCopy, archivedGenerations, archivedFetch, archivedChain, archivedOrder, archivedUpload, archivedS3, archivedSenders)
+		groups := []map[string]int{archivedByAll, archivedQueues}
+		if rel == "0.2.0" {
+			groups = []map[string]int{archivedByAll, archivedClaims}
 		}
-		if !rel.isBefore(seventhRelease) {
-			parts = append(parts, archivedTree, archivedClone)
+		if !rel.isBefore("0.7.0") {
+			groups = append(groups, archivedCopy, archivedGenerations, archivedFetch, archivedChain, archivedOrder, archivedUpload, archivedS3, archivedSenders)
+		}
+		if !rel.isBefore("0.8.0") {
+			groups = append(groups, archivedTree, archivedClone)
 			checkArchivedTexts(t, dir, archivedTreeTexts)
 			checkArchivedTexts(t, dir, archivedNodeTexts)
 		}
-		if !rel.isBefore(eighthRelease) {
+		if !rel.isBefore("0.9.0") {
 			checkArchivedTexts(t, dir, archivedConflictTexts)
 			checkArchivedTexts(t, dir, archivedRecordTexts)
 		}
-		if !rel.isBefore(ninthRelease) {
-			parts = append(parts, archivedPool)
+		if !rel.isBefore("0.10.0") {
+			groups = append(groups, archivedPool)
 			checkArchivedTexts(t, dir, archivedPoolTexts)
 			checkArchivedTexts(t, dir, archivedRefillTexts)
 		}
-		if rel == ninthRelease {
+		if rel == "0.10.0" {
 			checkArchivedTexts(t, dir, archivedDamageTexts)
 		}
-		if rel == tenthRelease { // later workers have no such file
+		if rel == "0.11.0" { // later workers have no such file
 			checkArchivedTexts(t, dir, map[string][]string{releasedWorker + "/config.yaml": {`"max_unfinished"`}})
 		}
-		if !rel.isBefore(tenthRelease) {
-			parts = append(parts, archivedFarm, archivedResults)
+		if !rel.isBefore("0.11.0") {
+			groups = append(groups, archivedFarm, archivedResults)
 			checkArchivedTexts(t, dir, archivedFarmTexts)
+			checkArchivedTexts(t, dir, archivedFailures(rel))
 			checkArchivedTexts(t, dir, archivedResultsTexts)
 		}
-		for _, patterns := range parts {
+		if !rel.isBefore("0.12.0") {
+			groups = append(groups, archivedJobs)
+			checkArchivedTexts(t, dir, archivedJobsTexts)
+		}
+		for _, patterns := range groups {
 			for pattern, least := range patterns {
 				found, err := filepath.Glob(filepath.Join(dir, pattern))
 				if err != nil || len(found) < least {
@@ -157,9 +154,9 @@ func checkArchivedTexts(t *testing.T, dir string, texts map[string][]string) {
 	}
 }
 
-// makeReleased makes a release store every kind of data, and writes the archive.
-func makeReleased(t *testing.T, rel release) {
-	r := newReleasedRelay(newWorld(t), rel, func(id string) []string {
+// makeReleased makes the previous release store every kind of data, and writes the archive.
+func makeReleased(t *testing.T) {
+	r := newReleasedRelay(newWorld(t), previousRelease, func(id string) []string {
 		if id == "h2" || id == "h3" || id == "n1" {
 			return []string{"max_file_size: 100"}
 		}
@@ -182,7 +179,7 @@ func makeReleased(t *testing.T, rel release) {
 	r.awaitStored(84, "a1")
 	r.awaitStored(20, "p1", "p2")
 	r.awaitStored(3, "o1")
-	awaitDead(t, up, 2+2*rel.deadLetters(2))
+	awaitDead(t, up, 6) // one for each file and collector
 	r.makeCutRetry(t, strict)
 	retry(t, up, "half-retried")
 	nodetest.Within(t, waitLimit, "everything is claimed", func() (bool, string) {
@@ -198,49 +195,36 @@ func makeReleased(t *testing.T, rel release) {
 		r.consume(in.dir, "taken-"+id)
 	}
 	r.makeNetwork(t)
-	if !rel.isBefore(fifthRelease) {
-		r.makeHub(t)
-	}
-	if !rel.isBefore(sixthRelease) {
-		makeReleasedCopy(r.world, rel)
-		makeReleasedGenerations(r.world, rel)
-		makeReleasedFetch(t, r.world)
-		makeReleasedChain(r.world, rel)
-		makeReleasedOrder(r.world, rel)
-		makeReleasedUpload(r.world, rel)
-		makeReleasedS3Fetch(r.world)
-		makeReleasedS3Upload(r.world, rel)
-		makeReleasedSenders(r.world, rel)
-	}
-	if !rel.isBefore(seventhRelease) {
-		makeReleasedTree(r.world, rel)
-		makeReleasedSelection(r.world, rel)
-		makeReleasedRestore(r.world, rel)
-		makeReleasedClone(r.world, rel)
-	}
-	if !rel.isBefore(eighthRelease) {
-		makeReleasedConflict(r.world, rel)
-		makeReleasedObstacle(r.world, rel)
-		makeReleasedIncomplete(r.world, rel)
-		makeReleasedDoubts(r.world, rel)
-		makeReleasedFirstStart(r.world, rel)
-	}
-	if !rel.isBefore(ninthRelease) {
-		makeReleasedPool(r.world, rel)
-		makeReleasedCrew(r.world, rel)
-	}
-	if rel == ninthRelease {
-		makeReleasedDamage(r.world, rel)
-	}
-	if !rel.isBefore(tenthRelease) {
-		makeReleasedFarm(r.world, rel)
-		makeReleasedResults(r.world, rel)
-		makeReleasedCancellation(r.world, rel)
-	}
-	if !rel.isBefore(sixthRelease) {
-		r.saveTags()
-	}
-	r.pack()
+	r.makeHub(t)
+	makeReleasedCopy(r.world)
+	makeReleasedGenerations(r.world)
+	makeReleasedFetch(t, r.world)
+	makeReleasedChain(r.world)
+	makeReleasedOrder(r.world)
+	makeReleasedUpload(r.world)
+	makeReleasedS3Fetch(r.world)
+	makeReleasedS3Upload(r.world)
+	makeReleasedSenders(r.world)
+	makeReleasedTree(r.world)
+	makeReleasedSelection(r.world)
+	makeReleasedRestore(r.world)
+	makeReleasedClone(r.world)
+	makeReleasedConflict(r.world)
+	makeReleasedObstacle(r.world)
+	makeReleasedIncomplete(r.world)
+	makeReleasedDoubts(r.world)
+	makeReleasedFirstStart(r.world)
+	makeReleasedPool(r.world)
+	makeReleasedCrew(r.world)
+	makeReleasedFarm(r.world)
+	makeReleasedResults(r.world)
+	makeReleasedCancellation(r.world)
+	makeReleasedBatch(r.world)
+	makeReleasedShelf(r.world)
+	makeReleasedUnstaged(r.world)
+	r.saveTags(taggedDirs...)
+	r.saveInodes()
+	r.pack(previousRelease.archive(), func(top string) bool { return slices.Contains(archivedState, top) })
 }
 
 // consume moves the files of an inbox or outbox to another directory of the world.
@@ -261,7 +245,7 @@ func (w *world) consume(dir, to string) {
 func (r *releasedRelay) released(name string, spools ...any) *node {
 	r.t.Helper()
 	n := r.node(name, spools...)
-	n.bin = r.release.binary(r.t)
+	n.bin = previousBinary(r.t)
 	return n
 }
 
@@ -281,14 +265,6 @@ func (r *releasedRelay) awaitStored(n int, ids ...string) {
 	})
 }
 
-// deadLetters returns how many dead letters the release lists for a file that several collectors rejected.
-func (r release) deadLetters(collectors int) int {
-	if r == firstRelease {
-		return 1
-	}
-	return collectors
-}
-
 func awaitDead(t *testing.T, n *node, want int) {
 	t.Helper()
 	nodetest.Within(t, waitLimit, fmt.Sprintf("%d dead letters at %s", want, n.name), func() (bool, string) {
@@ -297,7 +273,7 @@ func awaitDead(t *testing.T, n *node, want int) {
 	})
 }
 
-// retry retries every dead letter with the given name. The node may reach a crash point.
+// retry retries every dead letter with the given name.
 func retry(t *testing.T, n *node, name string) {
 	t.Helper()
 	dead := slices.DeleteFunc(listDead(t, n), func(d deadFile) bool { return d.Name != name })
@@ -305,31 +281,21 @@ func retry(t *testing.T, n *node, name string) {
 		t.Fatalf("%s is not a dead letter", name)
 	}
 	// The dead letters of one file share its ID.
-	if status, body := n.httpDo(http.MethodPost, "/v1/dead/"+dead[0].ID+"/retry", ""); status/100 != 2 && status != 0 {
+	if status, body := n.httpDo(http.MethodPost, "/v1/dead/"+dead[0].ID+"/retry", ""); status/100 != 2 {
 		t.Fatalf("retry %s: %d %s", name, status, body)
 	}
 }
 
-// makeCutRetry leaves an interrupted retry of a dead letter on disk. Two collectors of the node
+// makeCutRetry kills a node just after the retry of a dead letter. Two collectors of the node
 // strict reject the file. That node is then stopped, so that the retried file cannot be delivered.
-// Release 0.2.0 dies at a crash point after it has claimed the file for one of the two collectors.
-// Later releases have no crash point there and are killed after the retry.
 func (r *releasedRelay) makeCutRetry(t *testing.T, strict *node) {
-	n := r.node("cut", r.cut)
-	n.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
+	n := r.released("cut", r.cut)
 	n.startReady()
 	r.store(r.cut, "half-cut")
-	awaitDead(t, n, r.release.deadLetters(2))
+	awaitDead(t, n, 2)
 	strict.stop()
-	if r.release != firstRelease {
-		retry(t, n, "half-cut")
-		n.kill()
-		return
-	}
-	n.stop()
-	n.startReady("BUCKET_RELAY_CRASH=U8.retry-linked")
 	retry(t, n, "half-cut")
-	n.awaitEnd(waitLimit)
+	n.kill()
 }
 
 // makeMarked leaves four files in the done-file outbox. Two are claimed, and one of them still has
@@ -353,7 +319,7 @@ func (r *releasedRelay) makeMarked() {
 // makeNetwork leaves a network of one member and one client. Each has queued files for the other.
 func (r *releasedRelay) makeNetwork(t *testing.T) {
 	member, client := r.releasedNetwork()
-	member.bin, client.bin = r.release.binary(t), r.release.binary(t)
+	member.bin, client.bin = previousBinary(t), previousBinary(t)
 	member.startReady()
 	for name, body := range releasedNetworkClusters {
 		if status, response := member.httpDo(http.MethodPut, "/v1/clusters/"+name, body); status/100 != 2 {
@@ -381,46 +347,58 @@ func (r *releasedRelay) makeNetwork(t *testing.T) {
 	client.kill()
 }
 
-// archivedState lists the entries of a world that are archived beside the outboxes, inboxes, copied directories and
-// consumed files.
+// archivedState lists the further entries of a main archive.
 var archivedState = []string{
 	"data-member", "data-client",
-	"data-hub", "data-shop", releasedHubDir,
+	"data-hub", "data-shop",
 	"data-copier",
 	"data-recovered", "data-superseded",
-	"data-origin", "data-middle", releasedTagsFile,
+	"data-origin", "data-middle",
 	"data-tree-copier",
 	"data-selective", "data-restored", "data-clone",
 	"data-south", "data-guarded", "data-registry",
 	"data-dispatcher", "data-donor", "data-foreman",
-	"data-farmer", releasedWorkersDir,
+	"data-farmer", releasedWorkersDir, releasedInodesFile,
+	"data-batcher", releasedBatchDir, "data-shelf",
 }
 
-// pack writes the archive. It preserves hard links and symbolic links.
-func (r *releasedRelay) pack() {
-	r.t.Helper()
+// taggedDirs lists the directories whose extended attributes are archived.
+var taggedDirs = []string{
+	"out-origin", "in-middle", "out-middle", "in-senders", "in-contested", "in-donor", "in-taker", "out-taker",
+	"out-farmer", releasedWorkersDir, "out-batcher", releasedBatchDir, "out-author", "in-press", "out-press", "in-shelf",
+}
+
+// timedDirs lists the directories whose files keep their modification times. All other files are new after unpacking,
+// so that they do not expire.
+var timedDirs = []string{"in-shelf", "in-replacing", "taken-sent"}
+
+// pack writes an archive of the outboxes, inboxes, copied directories, consumed files and secrets, and of the further
+// entries that isState selects. It preserves hard links and symbolic links.
+func (w *world) pack(to string, isState func(top string) bool) {
+	w.t.Helper()
 	var packed bytes.Buffer
 	z, err := gzip.NewWriterLevel(&packed, gzip.BestCompression)
 	if err != nil {
-		r.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	archive := tar.NewWriter(z)
 	first := map[uint64]string{} // path of each file by its inode
-	err = filepath.WalkDir(r.dir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || path == r.dir {
+	err = filepath.WalkDir(w.dir, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || path == w.dir {
 			return err
 		}
-		name, err := filepath.Rel(r.dir, path)
+		name, err := filepath.Rel(w.dir, path)
 		if err != nil {
 			return err
 		}
 		top, _, _ := strings.Cut(name, string(filepath.Separator))
 		kind, _, _ := strings.Cut(top, "-")
 		isSpool := slices.Contains([]string{"out", "in", "taken", "copied"}, kind)
-		if !isSpool && !slices.Contains(archivedState, top) {
+		isShared := top == releasedHubDir || top == releasedTagsFile
+		if !isSpool && !isShared && !isState(top) {
 			return nil
 		}
-		return packEntry(archive, r.dir, name, e, first)
+		return packEntry(archive, w.dir, name, e, first)
 	})
 	if err == nil {
 		err = archive.Close()
@@ -429,10 +407,10 @@ func (r *releasedRelay) pack() {
 		err = z.Close()
 	}
 	if err == nil {
-		err = os.WriteFile(r.release.archive(), packed.Bytes(), 0o644)
+		err = os.WriteFile(to, packed.Bytes(), 0o644)
 	}
 	if err != nil {
-		r.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 }
 
@@ -470,6 +448,9 @@ func packEntry(archive *tar.Writer, dir, name string, e fs.DirEntry, first map[u
 		return fmt.Errorf("%s holds a path of this machine", name)
 	}
 	h.Typeflag, h.Size = tar.TypeReg, int64(len(body))
+	if top, _, _ := strings.Cut(name, "/"); slices.Contains(timedDirs, top) {
+		h.ModTime, h.Format = info.ModTime(), tar.FormatPAX // only this format has nanoseconds
+	}
 	if err := archive.WriteHeader(h); err != nil {
 		return err
 	}

@@ -22,7 +22,10 @@ import (
 //   - released_fixture_test.go lists the files that the nodes were given, and unpacks an archive;
 //   - released_spools_test.go and released_network_test.go start the current version on that data;
 //   - released_hub_linux_test.go writes and tests the hub that the archives have since 0.6.0;
-//   - released_stored_*_linux_test.go write and test the parts that they have since 0.7.0 or later.
+//   - released_stored_*_linux_test.go write and test the data that they have since 0.7.0 or later;
+//   - released_part*_linux_test.go write and test testdata/released/<release>-<part>.tar.gz, which add to an archive.
+//
+// The archive of a release never changes once the next release is out, so the writer is only for the previous release.
 //
 // The tests check what arrives and what a node reports. They do not depend on the current
 // layout of an outbox, which may change.
@@ -167,13 +170,18 @@ func (w *world) store(out *outbox, names ...string) {
 	}
 }
 
-// unpackReleased unpacks the archive into the directory of a world.
+// unpackReleased unpacks the main archive of a release into the directory of a world.
 func unpackReleased(t testing.TB, rel release, dir string) {
 	t.Helper()
-	if runtime.GOOS == "windows" || runtime.GOOS != "linux" && rel != firstRelease {
+	if runtime.GOOS == "windows" || runtime.GOOS != "linux" && rel != "0.2.0" {
 		t.Skip("the archive was written on Linux") // from 0.3.0 on, unpacking needs hard links to symbolic links
 	}
-	f, err := os.Open(rel.archive())
+	unpackArchive(t, rel.archive(), dir)
+}
+
+func unpackArchive(t testing.TB, path, dir string) {
+	t.Helper()
+	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +199,7 @@ func unpackReleased(t testing.TB, rel release, dir string) {
 			err = unpackEntry(dir, h, archive)
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", rel.archive(), err)
+			t.Fatalf("%s: %v", path, err)
 		}
 	}
 }
@@ -214,7 +222,13 @@ func unpackEntry(dir string, h *tar.Header, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, relocate(h.Name, body, dir), h.FileInfo().Mode())
+	if err := os.WriteFile(path, relocate(h.Name, body, dir), h.FileInfo().Mode()); err != nil {
+		return err
+	}
+	if h.ModTime.Unix() <= 0 { // the archive has no time for most files
+		return nil
+	}
+	return os.Chtimes(path, h.ModTime, h.ModTime)
 }
 
 // servedBytes is the size to which each pads its file "served".

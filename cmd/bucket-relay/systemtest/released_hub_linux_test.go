@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -52,9 +51,7 @@ func newReleasedHub(w *world) *releasedHub {
 func openReleasedHub(t *testing.T, rel release) *releasedHub {
 	h := newReleasedHub(newWorld(t))
 	unpackReleased(t, rel, h.dir)
-	// The site's certificate lasts for a month. Without it, the test takes the same path on every date.
-	credentials := filepath.Join(h.shop.dataDir(), "client.json")
-	h.writeFile(credentials, strings.Replace(mustRead(t, credentials), `"certificate"`, `"expired"`, 1))
+	h.expireCertificate(h.shop.dataDir())
 	h.oldLine, h.newLine, _ = strings.Cut(mustRead(t, h.keyFile), "\n")
 	return h
 }
@@ -62,7 +59,7 @@ func openReleasedHub(t *testing.T, rel release) *releasedHub {
 // makeHub leaves the hub, its backup and its site.
 func (r *releasedRelay) makeHub(t *testing.T) {
 	h := newReleasedHub(r.world)
-	old := r.release.binary(t)
+	old := previousBinary(t)
 	h.hub.bin, h.shop.bin = old, old
 	oldLine, newLine := mustRead(t, r.networkKey("old-key")), mustRead(t, r.networkKey("new-key"))
 	r.writeFile(h.keyFile, oldLine)
@@ -78,18 +75,12 @@ func (r *releasedRelay) makeHub(t *testing.T) {
 		return len(kept) == 2, fmt.Sprint(kept) // the copy and its slot
 	})
 	h.shop.stop()
-	if !r.release.isBefore(sixthRelease) {
-		h.hub.mustChange("sites", "set", "shop", "--send", "sales,ordered") // raises the raft level
-	}
+	h.hub.mustChange("sites", "set", "shop", "--send", "sales,ordered") // raises the raft level
 	h.useKeys(oldLine + newLine)
 	h.hub.mustChange("key", "carry", "--before", "now")
 	h.hub.stop() // saves the list of sites
 	h.hub.startReady()
-	runUntilCommitted(t, func() *exec.Cmd {
-		save := h.hub.cliCommand("backup", "save", h.backup, "--config", h.hub.writeConfig())
-		save.Path = old
-		return save
-	})
+	h.hub.ownCommand("backup", "save", h.backup, "--config", h.hub.writeConfig())
 	h.hub.stop()
 	moveBackup(t, h.backup, r.dir, worldPlaceholder)
 }
@@ -130,12 +121,12 @@ func readNetworkID(t testing.TB, dataDir string) string {
 func TestReleasedHubIsKept(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, fifthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.6.0", func(t *testing.T, rel release) {
 		h := openReleasedHub(t, rel)
 		h.finishKeyChange()
 		h.sendPrices("changed")
 		h.hub.awaitMatch("spools", `patches saved`)
-		if !rel.isBefore(sixthRelease) {
+		if !rel.isBefore("0.7.0") {
 			h.shop.awaitMatch("spools --json", `"ordered": true`)
 		}
 	})
@@ -145,7 +136,7 @@ func TestReleasedHubIsKept(t *testing.T) {
 func TestReleasedBackupIsRestored(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, fifthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.6.0", func(t *testing.T, rel release) {
 		h := openReleasedHub(t, rel)
 		for _, path := range []string{h.hub.dataDir(), h.keyFile, h.prices.dir, h.sales.dir} {
 			if err := os.RemoveAll(path); err != nil {

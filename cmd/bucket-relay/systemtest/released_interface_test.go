@@ -12,19 +12,29 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// The tests in this file check that the current version has every name that a release since 0.11.0 offers to scripts.
+// The tests in this file check that the current version has every name that the previous release offers to scripts.
 // The program .ci/api checks the Go names.
+
+// intendedRemovals lists the names that this version removes on purpose, as the tests below word them. Each needs an
+// upgrade step. Empty the list after a release. The tests see no hidden command or flag, so those need no entry.
+var intendedRemovals = []string{}
+
+// reportLost fails the test unless the removal of a name is intended.
+func reportLost(t *testing.T, name string) {
+	t.Helper()
+	if !slices.Contains(intendedRemovals, name) {
+		t.Errorf("%q is lost; restore it, or add it to intendedRemovals", name)
+	}
+}
 
 func TestReleasedCommandsAndFlagsAreKept(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-		checkFlagsAreKept(t, rel.binary(t), nil, "")
-	})
+	t.Parallel()
+	checkFlagsAreKept(t, previousBinary(t), nil, "")
 }
 
-// checkFlagsAreKept checks a command and its subcommands. A replaced flag may be hidden, so the current version only
-// has to parse it.
+// checkFlagsAreKept checks a command and its subcommands. A hidden flag counts, if the current version parses it.
 func checkFlagsAreKept(t *testing.T, released string, command []string, parentHelp string) {
 	help := func(bin string, flags ...string) (string, error) {
 		text, err := exec.CommandContext(t.Context(), bin, slices.Concat(command, []string{"--help"}, flags)...).CombinedOutput()
@@ -32,7 +42,7 @@ func checkFlagsAreKept(t *testing.T, released string, command []string, parentHe
 	}
 	current, err := help(relayBinary(t))
 	if err != nil || current == parentHelp { // an unknown command prints the help of its parent
-		t.Errorf("the command %q is lost: %v\n%s", command, err, current)
+		reportLost(t, "the command "+strings.Join(command, " "))
 		return
 	}
 	for _, flag := range completions(t, released, command, "-") {
@@ -40,7 +50,7 @@ func checkFlagsAreKept(t *testing.T, released string, command []string, parentHe
 			continue
 		}
 		if text, _ := help(relayBinary(t), flag); strings.Contains(text, ": unknown ") {
-			t.Errorf("%q has lost the flag %s", command, flag)
+			reportLost(t, "the flag "+flag+" of "+strings.Join(command, " "))
 		}
 	}
 	usage, err := help(released)
@@ -74,27 +84,26 @@ func completions(t *testing.T, bin string, command []string, prefix string) (wor
 func TestReleasedMetricsAndJSONFieldsAreKept(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-		rel.binary(t) // skips the test unless the git history is available
-		for path, names := range map[string]func(*testing.T, string) map[string]bool{
-			"deploy/manual/reference/metrics.md": metricNames,
-			"httpapi/openapi.yaml":               apiNames,
-		} {
-			text, err := exec.CommandContext(t.Context(), "git", "-C", repoRoot, "show", string(rel)+":"+path).Output()
-			if err != nil {
-				t.Fatalf("read %s of the release: %v", path, err)
-			}
-			released, current := names(t, string(text)), names(t, repoFile(t, path))
-			if len(released) == 0 {
-				t.Errorf("%s of the release has no names", path)
-			}
-			for _, name := range slices.Sorted(maps.Keys(released)) {
-				if !current[name] {
-					t.Errorf("%s has lost %s", path, name)
-				}
+	t.Parallel()
+	previousBinary(t) // skips the test unless the git history is available
+	for path, names := range map[string]func(*testing.T, string) map[string]bool{
+		"deploy/manual/reference/metrics.md": metricNames,
+		"httpapi/openapi.yaml":               apiNames,
+	} {
+		text, err := exec.CommandContext(t.Context(), "git", "-C", repoRoot, "show", previousRelease.commit()+":"+path).Output()
+		if err != nil {
+			t.Fatalf("read %s of the release: %v", path, err)
+		}
+		released, current := names(t, string(text)), names(t, repoFile(t, path))
+		if len(released) == 0 {
+			t.Errorf("%s of the release has no names", path)
+		}
+		for _, name := range slices.Sorted(maps.Keys(released)) {
+			if !current[name] {
+				reportLost(t, name)
 			}
 		}
-	})
+	}
 }
 
 var metricRow = regexp.MustCompile("(?m)^\\| `(relay_\\w+)` \\| (\\w+) \\| ([^|]*)\\|")

@@ -1,11 +1,8 @@
 package systemtest
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,29 +14,12 @@ import (
 )
 
 // Networks are upgraded node by node, so released and current nodes must work together in any combination.
-// The tests TestReleasedLatest* cover the latest release, so that a short run can select them.
 
-func TestReleasedLatestAndCurrentNodesInOneNetwork(t *testing.T) {
+// Two released nodes and a current one send to each other in every mode.
+func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
 	t.Parallel()
-	checkMixedNetwork(t, latestRelease, latestRelease)
-}
-
-func TestReleasedAndCurrentNodesInOneNetwork(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	for _, released := range [][]release{{firstRelease, firstRelease}, {firstRelease, secondRelease}, {secondRelease, thirdRelease}, {fourthRelease, fifthRelease}} {
-		t.Run(fmt.Sprint(released), func(t *testing.T) {
-			t.Parallel()
-			checkMixedNetwork(t, released...)
-		})
-	}
-}
-
-// checkMixedNetwork forms a network of three nodes, which send to each other in every mode. The nodes without an entry
-// in released run the current version.
-func checkMixedNetwork(t *testing.T, released ...release) {
 	w := newWorld(t)
 	modes := map[string]string{"all": `{"mode":"all"}`, "one": `{"mode":"one"}`, "key": `{"mode":"key","key":"^key-(\\d)"}`}
 	ins := map[string][]*inbox{}
@@ -54,8 +34,8 @@ func checkMixedNetwork(t *testing.T, released ...release) {
 			spools = append(spools, in)
 		}
 		n := w.member(fmt.Sprintf("n%d", i), spools...)
-		if i < len(released) {
-			n.bin = released[i].binary(t)
+		if i < 2 {
+			n.bin = previousBinary(t)
 		}
 		nodes = append(nodes, n)
 	}
@@ -132,20 +112,11 @@ func splitKeys(t *testing.T, ins []*inbox, round string) map[string][]string {
 	return at
 }
 
-func TestReleasedLatestNetworkIsUpgradedUnderLoad(t *testing.T) {
+// A released network is upgraded node by node, while files flow in modes all and one.
+func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
 	t.Parallel()
-	checkUpgradeUnderLoad(t, latestRelease)
-}
-
-func TestReleasedNetworkIsUpgradedUnderLoad(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, latestRelease, checkUpgradeUnderLoad)
-}
-
-// checkUpgradeUnderLoad upgrades a released network node by node, while files flow in modes all and one.
-func checkUpgradeUnderLoad(t *testing.T, rel release) {
 	w := newWorld(t)
 	nodes, out, ins := newTrio(w)
 	single := w.outbox("single", "one")
@@ -155,7 +126,7 @@ func checkUpgradeUnderLoad(t *testing.T, rel release) {
 		nodes[i].inboxes = append(nodes[i].inboxes, in)
 	}
 	for _, n := range nodes {
-		n.bin = rel.binary(t)
+		n.bin = previousBinary(t)
 	}
 	startAll(nodes...)
 	nodes[0].mustSetCluster("one", "one")
@@ -186,28 +157,18 @@ func checkUpgradeUnderLoad(t *testing.T, rel release) {
 	awaitEqualTables(t, waitLimit, nodes...)
 }
 
-func TestReleasedLatestAndCurrentClientAndMember(t *testing.T) {
+// A client and a member of different versions send to each other, before and after the upgrade of the older node.
+func TestReleasedAndCurrentClientAndMember(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
 	t.Parallel()
-	checkMixedClientAndMember(t, latestRelease)
-}
-
-func TestReleasedAndCurrentClientAndMember(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, latestRelease, checkMixedClientAndMember)
-}
-
-// checkMixedClientAndMember lets a client and a member of different versions send to each other, and then upgrades
-// the older node.
-func checkMixedClientAndMember(t *testing.T, rel release) {
 	for _, behind := range []string{"client", "member"} {
 		t.Run("released "+behind, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			member, client := w.releasedNetwork()
 			old := map[string]*node{"client": client, "member": member}[behind]
-			old.bin = rel.binary(t)
+			old.bin = previousBinary(t)
 			member.startReady()
 			client.startReady()
 			var sent []string
@@ -239,50 +200,5 @@ func checkMixedClientAndMember(t *testing.T, rel release) {
 				readInboxOf(t, n.inboxes[0].dir, identifyStored, nil).checkIDs(sent...)
 			}
 		})
-	}
-}
-
-// Single files are relayed between versions. The uploader of 0.3.0 may hold back the terminating
-// chunk of a single file's request; the current uploader does not. A collector of any version must
-// not publish a file whose terminating chunk never arrives.
-func TestReleasedNodesAndSingleFiles(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
-		released := rel.binary(t)
-		for _, bins := range [][2]string{{"", released}, {released, ""}, {"", ""}} {
-			w, s := newWorld(t), newSamples(1)
-			in, out := w.inbox("c1", "json"), w.outbox("out", "json")
-			up, down := w.node("up", out), w.node("down", in)
-			up.bin, down.bin = bins[0], bins[1]
-			startAll(down, up)
-			reader, producer := readInbox(t, in.dir, takeSome), newProducer(t, out.dir, s)
-			for range 5 {
-				letInboxesIdle()
-				sendUnterminatedBody(t, in)
-				letInboxesIdle()
-				producer.drop(1)
-				reader.await(waitLimit, s.made())
-				out.awaitEmpty(waitLimit)
-			}
-			in.checkStage()
-			reader.check(s.made())
-		}
-	})
-}
-
-// sendUnterminatedBody sends a whole file without the terminating chunk, and checks that it is rejected.
-func sendUnterminatedBody(t *testing.T, in *inbox) {
-	t.Helper()
-	conn, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: in.port})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = conn.Close() }()
-	_, err = io.WriteString(conn, "PUT /cut HTTP/1.1\r\nHost: 127.0.0.1\r\nIdempotency-Key: cut\r\nUpload-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n4\r\ntext\r\n")
-	if err = errors.Join(err, conn.CloseWrite()); err != nil {
-		t.Fatal(err)
-	}
-	if response, err := io.ReadAll(conn); !strings.Contains(string(response), "short-body") {
-		t.Fatalf("response to an unterminated body: %s, %v", response, err)
 	}
 }

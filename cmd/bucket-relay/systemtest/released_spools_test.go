@@ -1,12 +1,10 @@
 package systemtest
 
 import (
-	"archive/zip"
 	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -23,7 +21,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // command runs a client command of the current version against the node and returns its standard output.
@@ -85,23 +82,15 @@ type recipient struct {
 // unrouted is the number of stored files that wait for a rule. Their rule was removed after they
 // were claimed, and 0.2.0 did not store where such files were going.
 func (r *releasedRelay) unrouted() int {
-	if r.release == firstRelease {
+	if r.release == "0.2.0" {
 		return len(storedNames("old-"))
 	}
 	return 0
 }
 
-// readAll starts a reader for every inbox. more lists files that were added after unpacking.
-func (r *releasedRelay) readAll(more ...string) []recipient {
-	with := func(names []string, groups ...string) []string {
-		for _, name := range more {
-			if group, _, _ := strings.Cut(name, "-"); slices.Contains(groups, group) {
-				names = append(names, name)
-			}
-		}
-		return names
-	}
-	all := with(storedOf("all-", "both-", "all-new-", "both-new-"), "all", "both")
+// readAll starts a reader for every inbox.
+func (r *releasedRelay) readAll() []recipient {
+	all := storedOf("all-", "both-", "all-new-", "both-new-")
 	retried := []string{"half-retried", "half-cut"}
 	old := recipient{r.read("x1"), storedNames("old-"), nil}
 	if r.unrouted() > 0 {
@@ -110,9 +99,9 @@ func (r *releasedRelay) readAll(more ...string) []recipient {
 	return []recipient{
 		{r.read("a1"), all, nil},
 		{r.read("a2"), all, nil},
-		{r.read("o1", "o2"), with(storedOf("one-", "one-new-"), "one"), nil},
-		{r.read("p1", "p2"), with(storedOf("both-", "both-new-"), "both"), nil},
-		{r.read("k1", "k2"), with(storedOf("key-", "key-new-"), "key"), nil},
+		{r.read("o1", "o2"), storedOf("one-", "one-new-"), nil},
+		{r.read("p1", "p2"), storedOf("both-", "both-new-"), nil},
+		{r.read("k1", "k2"), storedOf("key-", "key-new-"), nil},
 		{r.read("h1"), append(retried, "half-dead"), nil}, // h1 already had all of them
 		{r.read("h2"), retried, []string{"half-dead"}},
 		{r.read("h3"), retried, []string{"half-dead"}},
@@ -151,7 +140,7 @@ func TestReleasedOutboxIsDelivered(t *testing.T) {
 // some collectors down, then with all of them running.
 func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, "0.4.0", func(t *testing.T, rel release) {
 		r := openReleasedRelay(newWorld(t), rel)
 		up, online, offline := r.nodes()
 		online.startReady()
@@ -170,46 +159,10 @@ func TestReleasedOutboxIsDeliveredDespiteKills(t *testing.T) {
 	})
 }
 
-// A release starts on outboxes that the current version has opened. It must either deliver
-// everything or refuse to start, and never deliver only a part.
-func TestReleasedVersionAfterADowngrade(t *testing.T) {
-	tier.Full(t)
-	forEachRelease(t, func(t *testing.T, rel release) {
-		released := rel.binary(t)
-		r := openReleasedRelay(newWorld(t), rel)
-		up, online, offline := r.nodes()
-		online.startReady()
-		up.startReady()
-		r.store(r.out, "all-late", "one-late", "key-1-late", "both-late")
-		nodetest.Within(t, waitLimit, "the new files to be claimed", func() (bool, string) {
-			waiting := r.out.waiting()
-			return len(waiting) == 0, fmt.Sprintf("%q", waiting)
-		})
-		up.stop()
-		offline.startReady()
-		up.bin = released
-		up.start()
-		nodetest.Within(t, waitLimit, "the released version is ready or refuses", func() (bool, string) {
-			status, body := up.httpGet("/readyz")
-			return status == http.StatusOK || !up.running(), body
-		})
-		if !up.running() {
-			t.Logf("refused: %s", up.tail())
-			if up.state.ExitCode() == 0 {
-				t.Error("the release refused to start but exited with code 0")
-			}
-			up.bin = ""
-			up.startReady()
-		}
-		r.checkDelivered(t, up, "all-late", "one-late", "key-1-late", "both-late")
-	})
-}
-
-// With one request at a time, 0.2.0 and 0.3.0 sent claimed files before unclaimed files. The
-// current version must keep that order.
+// With one request at a time, the stored claims of 0.2.0 and 0.3.0 are sent before the unclaimed files.
 func TestReleasedClaimsComeFirst(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, rel release) {
+	forEachReleaseBefore(t, "0.4.0", func(t *testing.T, rel release) {
 		r := openReleasedRelay(newWorld(t), rel)
 		up, online, _ := r.nodes()
 		online.startReady()
@@ -248,11 +201,10 @@ func TestReleasedClaimsComeFirst(t *testing.T) {
 }
 
 // checkDelivered checks the outcome of every stored file. Pending files arrive. Files that need an
-// operator are reported, and arrive after the operator acts. more lists files that were added after
-// unpacking.
-func (r *releasedRelay) checkDelivered(t *testing.T, up *node, more ...string) {
+// operator are reported, and arrive after the operator acts.
+func (r *releasedRelay) checkDelivered(t *testing.T, up *node) {
 	t.Helper()
-	readers := r.readAll(more...)
+	readers := r.readAll()
 	awaitPending(t, readers)
 	unrouted := r.unrouted()
 	left := up.awaitQueued("out", unrouted)
@@ -317,7 +269,7 @@ func checkReleasedDead(t *testing.T, rel release, up *node) {
 		if cluster == "half" { // one dead letter per collector
 			owed = []string{d.Collector}
 		}
-		if cluster == "half" && rel == firstRelease {
+		if cluster == "half" && rel == "0.2.0" {
 			delivered = []string{"h1"}
 		}
 		for _, id := range d.Owed {
@@ -442,49 +394,4 @@ func TestReleasedLedgerIsKept(t *testing.T) {
 		}
 		in.checkStage()
 	})
-}
-
-// Versions 0.3.0 to 0.7.0 write a single small file into a spare file, and write the file's ledger row
-// ahead to a second file. At startup, such a row without the spare file means that the file was
-// published.
-//
-// The test takes an inbox in which 0.7.0 was killed before it published the file, runs 0.2.0, and upgrades.
-// Release 0.2.0 removes the spare file without knowing about the row. The current version must not
-// conclude from this that the file was published.
-func TestReleasedVersionAfterARowWasWrittenAhead(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	released, w := releasedBinary(t), newWorld(t)
-	in := w.inbox("c1", "c")
-	down := w.node("down", in)
-	archive, err := zip.OpenReader("../../../spool/inbox/testdata/0.7.0/spare-filled.zip")
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = errors.Join(
-		os.MkdirAll(filepath.Join(in.dir, ".relay"), 0o750),
-		os.CopyFS(in.dir, archive),
-		archive.Close(),
-		os.Remove(filepath.Join(in.dir, "a")), // an earlier file
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if all := listFiles(t, filepath.Join(in.dir, ".relay", "stage")); len(all) != 2 {
-		t.Fatalf("stage/ has %q, want the spare file and its row", all)
-	}
-	down.bin = released
-	down.startReady()
-	down.stop()
-	down.bin = ""
-	down.startReady()
-	// If the row counted, its item id would be rejected for another name and content.
-	id := spool.ID{Spool: spool.SpoolID{0xab, 1, 2, 3, 4, 5, 0x46, 7, 0x88, 9, 10, 11, 12, 13, 14, 15}, Epoch: 7, Seq: 2}
-	if status, _, body := in.request(http.MethodPut, "b", map[string]string{"Idempotency-Key": id.String()}, storedBody("b")); status != http.StatusCreated {
-		t.Errorf("sent again: %d %s", status, body)
-	}
-	readInboxOf(t, in.dir, identifyStored, nil).checkIDs("b")
-	if dead := listFiles(t, filepath.Join(in.dir, ".relay", "dead")); len(dead) > 0 {
-		t.Errorf("unexpected dead letters: %q", dead)
-	}
 }

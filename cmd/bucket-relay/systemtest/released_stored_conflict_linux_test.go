@@ -73,10 +73,10 @@ func (w *world) putOld(dir, name string) {
 	mustRunScript(w.t, w.dir, fmt.Sprintf("printf %s >draft; touch -d 2020-01-01 draft; mv draft %s/%[1]s", name, filepath.Base(dir)))
 }
 
-func makeReleasedConflict(w *world, rel release) {
+func makeReleasedConflict(w *world) {
 	c, north := newReleasedConflict(w), w.node("north", w.outbox("north", "contested"))
 	for _, n := range []*node{c.contested, c.south, north} {
-		n.bin = rel.binary(w.t)
+		n.bin = previousBinary(w.t)
 		n.startReady()
 	}
 	w.store(north.outboxes[0], "lost", "repaired", "requested", "repeated")
@@ -86,7 +86,7 @@ func makeReleasedConflict(w *world, rel release) {
 	w.putOld(c.loser, "lost")
 	w.putOld(c.repairer, "repaired")
 	repair := []string{"wait", c.repairer, "--repair", "--addr", c.south.admin}
-	w.mustRunRelease(rel, repair...)
+	w.mustRunRelease(repair...)
 	w.putOld(c.repairer, "requested")
 	c.south.command("wait")
 	c.south.command("pause", "outbox", "repairer")
@@ -106,7 +106,7 @@ func makeReleasedConflict(w *world, rel release) {
 func TestReleasedLossIsReportedUntilItsRepair(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 		c := newReleasedConflict(w)
 		w.restoreTags()
 		startAll(c.contested, c.south)
@@ -123,7 +123,7 @@ func TestReleasedLossIsReportedUntilItsRepair(t *testing.T) {
 func TestReleasedRequestToWinIsSent(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 		c := newReleasedConflict(w)
 		w.restoreTags()
 		w.renewTimes(filepath.Join(c.south.outboxes[1].dir, ".relay", "conflicts"))   // a request expires after a day
@@ -139,7 +139,7 @@ func TestReleasedRequestToWinIsSent(t *testing.T) {
 func TestReleasedLedgerRepeatsTheWinner(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 		c := newReleasedConflict(w)
 		mustRunScript(t, w.dir, "rm in-contested/*")
 		startAll(c.contested, c.west)
@@ -166,9 +166,9 @@ func newReleasedObstacle(w *world) releasedObstacle {
 	}
 }
 
-func makeReleasedObstacle(w *world, rel release) {
+func makeReleasedObstacle(w *world) {
 	o := newReleasedObstacle(w)
-	o.blocked.bin, o.guarded.bin = rel.binary(w.t), rel.binary(w.t)
+	o.blocked.bin, o.guarded.bin = previousBinary(w.t), previousBinary(w.t)
 	if os.Geteuid() == 0 {
 		o.guarded.wrap = []string{"setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"}
 	}
@@ -189,7 +189,7 @@ func makeReleasedObstacle(w *world, rel release) {
 func TestReleasedUnwritableDeadLettersArriveAfterThePause(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 		o := newReleasedObstacle(w)
 		mustRunScript(t, o.source, "rm -r d") // the deep file can arrive only from the release's queue
 		startAll(o.guarded, o.blocked)

@@ -48,14 +48,12 @@ func (c *releasedCopy) write(names ...string) {
 	}
 }
 
-func makeReleasedCopy(w *world, rel release) {
+func makeReleasedCopy(w *world) {
 	c := newReleasedCopy(w)
 	c.copier.bin = os.Getenv("BUCKET_RELAY_RELEASED_CRASHING")
-	c.ahead.bin = rel.binary(w.t)
+	c.ahead.bin = previousBinary(w.t)
 	startAll(c.ahead, c.copier)
-	if !rel.isBefore(seventhRelease) {
-		c.copier.command("wait") // ends the set-up; files from before it are not staged for an offline inbox
-	}
+	c.copier.command("wait") // ends the set-up; files from before it are not staged for an offline inbox
 	c.write(c.delivered...)
 	in := c.ahead.inboxes[0]
 	arrived := readInboxOf(w.t, in.dir, identifyStored, nil)
@@ -74,7 +72,7 @@ func makeReleasedCopy(w *world, rel release) {
 func TestReleasedCopyBacklogIsDelivered(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		c := newReleasedCopy(w)
 		unpackReleased(t, rel, w.dir)

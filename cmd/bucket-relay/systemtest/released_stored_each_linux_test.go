@@ -80,9 +80,9 @@ func (c *releasedChain) awaitRuns(want ...string) {
 	})
 }
 
-func makeReleasedChain(w *world, rel release) {
+func makeReleasedChain(w *world) {
 	c := newReleasedChain(w)
-	bin := rel.binary(w.t)
+	bin := previousBinary(w.t)
 	c.origin.bin, c.middle.bin = bin, bin
 	startAll(c.middle, c.origin)
 	names := []string{"processed", "passed", "dead", "changed", "later", "running", "unread"}
@@ -98,13 +98,9 @@ func makeReleasedChain(w *world, rel release) {
 	c.middle.stop()
 }
 
-func (w *world) saveTags() {
+func (w *world) saveTags(dirs ...string) {
 	tags := map[string]string{}
 	buf := make([]byte, 4096)
-	dirs := []string{
-		"out-origin", "in-middle", "out-middle", "in-senders", "in-contested", "in-donor", "in-taker", "out-taker",
-		"out-farmer", releasedWorkersDir,
-	}
 	for _, dir := range dirs {
 		for _, name := range listFiles(w.t, w.mkdir(dir)) {
 			n, err := unix.Lgetxattr(filepath.Join(w.dir, dir, name), releasedTagName, buf)
@@ -141,7 +137,7 @@ func (w *world) restoreTags() {
 func TestReleasedChainIsContinued(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		c := newReleasedChain(newWorld(t))
 		unpackReleased(t, rel, c.dir)
 		c.restoreTags()

@@ -32,7 +32,6 @@ var archivedFarm = map[string]int{
 	releasedWorker + "/jobs/.relay/subdirectories":    1,
 	releasedJournal + "/try/1/*/running":              1,
 	releasedJournal + "/later/*/later":                1,
-	releasedJournal + "/dead/*-why.*":                 2,
 	releasedWorker + "/results/.each/*/*.results/*":   1,
 	releasedWorker + "/results/.each/*/*.more/*":      1,
 	releasedWorker + "/results/.relay/queues/*/*.un*": 2,
@@ -44,7 +43,15 @@ var archivedFarmTexts = map[string][]string{
 	"data-farmer/former-collectors.json": {`"worker"`},
 	releasedJournal + "/served":          {`"slots"`, `"sends_errors"`, `"since"`, `"reason"`},
 	releasedJournal + "/outputs":         {`"plan"`, `"unsent.log"`},
-	releasedJournal + "/dead/*-why.*":    {"no-output"},
+}
+
+// archivedFailures returns the texts of the farm's two failed jobs, by the place where a release has stored them.
+func archivedFailures(rel release) map[string][]string {
+	texts := []string{"no such codec", "no-output"}
+	if rel.isBefore("0.12.0") {
+		return map[string][]string{releasedJournal + "/dead/*-why.*": texts}
+	}
+	return map[string][]string{"out-farmer/.relay/jobs/*": texts}
 }
 
 // releasedJob is the command that the release's worker has run. It leaves each job in another state.
@@ -60,8 +67,8 @@ cp "$0" "$1.out"`
 // releasedFarm configures the farm in the archive. One worker has finished the job "first" and has left. A second worker
 // was killed after the hub had stopped. It has these jobs, which the hub retains:
 //
-//	dead     is a dead letter with an error text
-//	empty    is a dead letter, because it had no result
+//	dead     has failed with an error text
+//	empty    has failed, because it had no result
 //	unsent   has two results that wait for the hub's paused inbox
 //	later    awaits a retry
 //	running  has written a part of its result
@@ -81,15 +88,20 @@ func (w *world) releasedFarm() *farm {
 	return f
 }
 
-func makeReleasedFarm(w *world, rel release) {
-	f := w.releasedFarm()
-	w.networkKey(filepath.Join(releasedHubDir, "farmer.key"))
-	f.hub.bin, f.workerBin = rel.binary(w.t), rel.binary(w.t)
+// startReleasedHub starts the hub with the release's program, and invites workers.
+func (f *farm) startReleasedHub() {
+	f.writeFile(f.key, f.mustRunRelease("key", "new"))
+	f.hub.bin, f.workerBin = previousBinary(f.t), previousBinary(f.t)
 	f.hub.startReady()
 	archived := f.invitation
 	f.invite("--expires", "3650d") // when the invitation expires, write the archive again
-	w.writeFile(archived, mustRead(w.t, f.invitation))
+	f.writeFile(archived, mustRead(f.t, f.invitation))
 	f.mustRun("clusters", "set", "work", "--failover-after", "never") // the worker stays in the table on every date
+}
+
+func makeReleasedFarm(w *world) {
+	f := w.releasedFarm()
+	f.startReleasedHub()
 	departed := f.startWorker(copyJob...)
 	f.submit("first")
 	f.awaitResults("first")
@@ -123,18 +135,17 @@ func (f *farm) workerName() string {
 	return name
 }
 
-// openReleasedFarm unpacks the farm.
-func openReleasedFarm(t *testing.T, rel release) *farm {
-	f := newWorld(t).releasedFarm()
+// openReleasedFarm unpacks the farm that configure describes.
+func openReleasedFarm(t *testing.T, rel release, configure func(*world) *farm) *farm {
+	f := configure(newWorld(t))
 	unpackReleased(t, rel, f.dir)
 	f.restoreTags()
+	f.renameJobRecords(f.jobs)
 	dir := f.workerDirs()[0]
 	if err := os.Chmod(dir, 0o700); err != nil { // a worker resumes only a private directory
 		t.Fatal(err)
 	}
-	// The worker's certificate lasts for a month. Without it, the test takes the same path on every date.
-	credentials := filepath.Join(dir, "data", "client.json")
-	f.writeFile(credentials, strings.Replace(mustRead(t, credentials), `"certificate"`, `"expired"`, 1))
+	f.expireCertificate(filepath.Join(dir, "data"))
 	f.redirectInvitation()
 	return f
 }
@@ -164,8 +175,8 @@ func (f *farm) redirectInvitation() {
 func TestReleasedWorkerDirectoryIsResumed(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-		f := openReleasedFarm(t, rel)
+	forEachReleaseSince(t, "0.11.0", func(t *testing.T, rel release) {
+		f := openReleasedFarm(t, rel, (*world).releasedFarm)
 		runLog := filepath.Join(f.dir, "runs")
 		f.writeFile(runLog, "")
 		awaitRuns := (&releasedChain{world: f.world, runLog: runLog}).awaitRuns
@@ -193,8 +204,8 @@ func TestReleasedWorkerDirectoryIsResumed(t *testing.T) {
 func TestReleasedRetainedJobsOutlastTheirWorker(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-		f := openReleasedFarm(t, rel)
+	forEachReleaseSince(t, "0.11.0", func(t *testing.T, rel release) {
+		f := openReleasedFarm(t, rel, (*world).releasedFarm)
 		lost := f.workerName()
 		if err := os.RemoveAll(f.workerDirs()[0]); err != nil {
 			t.Fatal(err)
@@ -204,6 +215,11 @@ func TestReleasedRetainedJobsOutlastTheirWorker(t *testing.T) {
 		f.mustRun("resume", "collector", "farmer")
 		f.hub.mustChange("clusters", "set", "work", "--failover-after", "1s")
 		f.startWorker(copyJob...)
+		if !rel.isBefore("0.12.0") { // the sender has stored the failures, so they outlast the worker too
+			f.hub.awaitMatch("dead ls --workers", "no such codec", "left no file")
+			f.jobs.awaitClaimed(2)
+			f.mustRun("dead", "retry", "--workers", "--all")
+		}
 		f.awaitResults("dead", "empty", "unsent", "later", "running", "unread")
 	})
 }

@@ -142,7 +142,7 @@ func makeReleasedFetch(t *testing.T, w *world) {
 func TestReleasedFetchIsContinued(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		var want []string

@@ -24,9 +24,9 @@ func (w *world) releasedGenerations() (recovered, superseded *node) {
 	return recovered, superseded
 }
 
-func makeReleasedGenerations(w *world, rel release) {
+func makeReleasedGenerations(w *world) {
 	recovered, superseded := w.releasedGenerations()
-	bin := rel.binary(w.t)
+	bin := previousBinary(w.t)
 	recovered.bin, superseded.bin = bin, bin
 	startAll(recovered, superseded)
 	recovered.mustSetCluster("changed", "all")
@@ -61,7 +61,7 @@ func (n *node) storedGeneration() uint64 {
 func TestReleasedGenerationIsKept(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		recovered, superseded := w.releasedGenerations()
 		unpackReleased(t, rel, w.dir)

@@ -31,24 +31,21 @@ var archivedClone = map[string]int{
 	"out-clone/.relay/queues/*/*.old-*": 5,
 }
 
-// mustRunRelease runs a command of a release that does not need a running node.
-func (w *world) mustRunRelease(rel release, args ...string) {
+// mustRunRelease runs a command of the release that does not need a running node, and returns its standard output.
+func (w *world) mustRunRelease(args ...string) string {
 	w.t.Helper()
-	if out, err := exec.CommandContext(w.t.Context(), rel.binary(w.t), args...).CombinedOutput(); err != nil {
-		w.t.Fatalf("%q: %v\n%s", args, err, out)
-	}
+	out, _ := runUntilCommitted(w.t, func() *exec.Cmd { return exec.CommandContext(w.t.Context(), previousBinary(w.t), args...) })
+	return out
 }
 
-func makeReleasedSelection(w *world, rel release) {
+func makeReleasedSelection(w *world) {
 	n := w.node("selective", w.outbox("selective", "selected",
 		"match: ['*.csv', '*.db']", "exclude: ['draft-*']", `final_names: '^Thumbs\.db$'`, "ready: done-file"))
-	if !rel.isBefore(eighthRelease) {
-		rules := filepath.Join(w.dir, "excludes") // not archived
-		w.writeFile(rules, "- secret*\n")
-		n.outboxes[0].options = append(n.outboxes[0].options, fmt.Sprintf("exclude_from: %q", rules))
-	}
+	rules := filepath.Join(w.dir, "excludes") // not archived
+	w.writeFile(rules, "- secret*\n")
+	n.outboxes[0].options = append(n.outboxes[0].options, fmt.Sprintf("exclude_from: %q", rules))
 	w.inbox("selected", "selected")
-	n.bin = rel.binary(w.t)
+	n.bin = previousBinary(w.t)
 	n.startReady()
 	n.stop()
 }
@@ -57,14 +54,14 @@ func makeReleasedSelection(w *world, rel release) {
 func TestReleasedRecordSelectsTheFilesOfAClosedOutbox(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, seventhRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.8.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		n, closed := w.node("selective", w.inbox("selected", "selected")), w.mkdir("out-selective")
 		w.forgetMounts(filepath.Join(n.dataDir(), "outboxes.json"))
 		unsent := []string{"a.csv", "Thumbs.db"}
 		leftOut := []string{"a.csv.done", "draft-1.csv", "other.txt", "b.csv.part"} // without done-files, the last would wait
-		if !rel.isBefore(eighthRelease) {
+		if !rel.isBefore("0.9.0") {
 			leftOut = append(leftOut, "secret.csv")
 		}
 		w.writeEntries(closed, append(unsent, leftOut...)...)
@@ -103,10 +100,10 @@ func (w *world) releasedRestore() *node {
 	return n
 }
 
-func makeReleasedRestore(w *world, rel release) {
+func makeReleasedRestore(w *world) {
 	n, backup := w.releasedRestore(), filepath.Join(w.dir, "restored.tar.gz")
 	w.networkKey(filepath.Join(releasedHubDir, "restored.key"))
-	n.bin = rel.binary(w.t)
+	n.bin = previousBinary(w.t)
 	n.startReady()
 	n.awaitOutput([]string{"collectors"}, "held on restored")
 	runUntilCommitted(w.t, func() *exec.Cmd {
@@ -116,7 +113,7 @@ func makeReleasedRestore(w *world, rel release) {
 	})
 	n.kill()
 	n.wipe()
-	w.mustRunRelease(rel, "backup", "restore", backup, "--force")
+	w.mustRunRelease("backup", "restore", backup, "--force")
 	w.store(n.outboxes[0], storedNames("old-")...)
 	n.startReady()
 	n.awaitMatch("spools", "held after the restore")
@@ -126,7 +123,7 @@ func makeReleasedRestore(w *world, rel release) {
 func TestReleasedRestoreKeepsHoldingFiles(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, seventhRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.8.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		n := w.releasedRestore()
 		unpackReleased(t, rel, w.dir)
@@ -175,7 +172,7 @@ func (c releasedClone) startAs(name, token string) *node {
 
 // joinAs requests a new identity for a site that has stopped, and returns the new token. It moves the data directory
 // to the place that the harness uses for the new name.
-func (c releasedClone) joinAs(rel release, site *node, name, invitation string) (token string) {
+func (c releasedClone) joinAs(site *node, name, invitation string) (token string) {
 	me, err := user.Current()
 	if err != nil {
 		c.t.Fatal(err)
@@ -183,15 +180,15 @@ func (c releasedClone) joinAs(rel release, site *node, name, invitation string) 
 	dir, dataDir := c.mkdir("join-"+name), filepath.Join(c.dir, "data-"+name)
 	mustRename(c.t, site.dataDir(), dataDir)
 	c.writeFile(filepath.Join(dir, "invitation"), invitation)
-	c.mustRunRelease(rel, "join", filepath.Join(dir, "invitation"), "--new-identity", "--offline", "--yes", "--user", me.Username,
+	c.mustRunRelease("join", filepath.Join(dir, "invitation"), "--new-identity", "--offline", "--yes", "--user", me.Username,
 		"--config", filepath.Join(dir, "relay.yaml"), "--dir", dir, "--data-dir", dataDir, "--http", "127.0.0.1:0",
 		"--send", "from-clone="+c.out.dir, "--collect", "to-clone="+c.in.dir)
 	return filepath.Join(dir, "token")
 }
 
-func makeReleasedClone(w *world, rel release) {
+func makeReleasedClone(w *world) {
 	c := newReleasedClone(w)
-	c.hub.bin = rel.binary(w.t)
+	c.hub.bin = previousBinary(w.t)
 	c.hub.startReady()
 	invite := func(name string) string {
 		invitation, _ := c.hub.mustChange(append([]string{"invite"}, cloneRights(name)...)...)
@@ -199,13 +196,13 @@ func makeReleasedClone(w *world, rel release) {
 	}
 	site := c.startAs("image", c.hub.invitedToken(cloneRights("image")...))
 	site.stop()
-	site = c.startAs("interim", c.joinAs(rel, site, "interim", invite("interim")))
+	site = c.startAs("interim", c.joinAs(site, "interim", invite("interim")))
 	invitation := invite("clone")
 	c.hub.stop()
 	w.store(c.out, storedNames("old-")...)
 	c.out.awaitClaimed(5)
 	site.stop()
-	c.joinAs(rel, site, "clone", invitation)
+	c.joinAs(site, "clone", invitation)
 	mustRunScript(w.t, w.dir, "rm -r in-clone-hub out-clone-hub")
 }
 
@@ -214,7 +211,7 @@ func makeReleasedClone(w *world, rel release) {
 func TestReleasedRequestForANewIdentityIsApplied(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, seventhRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.8.0", func(t *testing.T, rel release) {
 		c := newReleasedClone(newWorld(t))
 		unpackReleased(t, rel, c.dir)
 		inherited := map[string]string{}

@@ -31,9 +31,9 @@ func (o releasedOrder) startEach(w *world, bin string, command ...string) *proce
 	return startProcess(w.t, filepath.Join(w.dir, "each-ordered.log"), bin, nil, append(args, command...)...)
 }
 
-func makeReleasedOrder(w *world, rel release) {
+func makeReleasedOrder(w *world) {
 	o := newReleasedOrder(w)
-	o.bin = rel.binary(w.t)
+	o.bin = previousBinary(w.t)
 	o.startReady()
 	each := o.startEach(w, o.bin, "sh", "-c", "exit 65")
 	w.store(o.outboxes[0], "a-first")
@@ -48,7 +48,7 @@ func makeReleasedOrder(w *world, rel release) {
 func TestReleasedOrderIsKept(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		o := newReleasedOrder(w)

@@ -65,8 +65,8 @@ func (p *releasedPool) addRest() {
 	p.last = p.add(p.node("last", p.inbox("last", "results")), p.taker)
 }
 
-func makeReleasedPool(w *world, rel release) {
-	p, bin := newReleasedPool(w), rel.binary(w.t)
+func makeReleasedPool(w *world) {
+	p, bin := newReleasedPool(w), previousBinary(w.t)
 	w.writeFile(p.runLog, "")
 	p.dispatcher.bin, p.donor.bin = bin, bin
 	p.bootNodes(p.donor, p.dispatcher)
@@ -113,7 +113,7 @@ func openReleasedPool(t *testing.T, rel release) *releasedPool {
 func TestReleasedPoolIsContinued(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, ninthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.10.0", func(t *testing.T, rel release) {
 		p := openReleasedPool(t, rel)
 		p.boot(p.last, p.donor, p.taker)
 		p.boot(p.dispatcher)
@@ -129,7 +129,7 @@ func TestReleasedPoolIsContinued(t *testing.T) {
 func TestReleasedNameOfAMovedFileStaysReserved(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, ninthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.10.0", func(t *testing.T, rel release) {
 		p := openReleasedPool(t, rel)
 		end := time.Now().Add(time.Hour).Unix()
 		mustRunScript(t, p.donor.in.dir, fmt.Sprintf(`cd .relay/reserved; for f in *; do mv "$f" "%d.${f#*.}"; done`, end))
@@ -151,10 +151,10 @@ func (w *world) releasedForeman() *node {
 	return hub
 }
 
-func makeReleasedCrew(w *world, rel release) {
+func makeReleasedCrew(w *world) {
 	hub := w.releasedForeman()
 	w.networkKey(filepath.Join(releasedHubDir, "foreman.key"))
-	hub.bin = rel.binary(w.t)
+	hub.bin = previousBinary(w.t)
 	hub.startReady()
 	token := hub.invitedToken("crew", "--collect", "orders,worker", "--send", "goods", "--expires", "3650d")
 	in, out := w.netInbox("crew", "orders", asWorker), w.outbox("crew", "goods")
@@ -162,7 +162,10 @@ func makeReleasedCrew(w *world, rel release) {
 	site.bin = hub.bin
 	site.startReady()
 	each := startProcess(w.t, filepath.Join(w.dir, "crew-each.log"), hub.bin, nil, "each", in.dir, "--out", out.dir, "--", "cat")
+	site.mustRequest(http.MethodPost, "/v1/pause", `{"kind":"outbox","name":"crew"}`)
+	w.store(out, "held")
 	hub.awaitSite("crew", "a worker", hasWork)
+	hub.awaitMatch("sites --json", `"held"`)
 	hub.stop()
 	site.stop()
 	each.kill()
@@ -178,11 +181,16 @@ func hasWork(s httpapi.Site) bool {
 func TestReleasedHubKnowsItsWorker(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, ninthRelease, func(t *testing.T, w *world) {
+	forEachReleaseSince(t, "0.10.0", func(t *testing.T, rel release) {
+		w := newWorld(t)
+		unpackReleased(t, rel, w.dir)
 		hub := w.releasedForeman()
 		w.renewTimes(filepath.Join(hub.dataDir(), "sites.json"))
 		hub.startReady()
 		hub.awaitSite("crew", "a worker", hasWork)
+		if !rel.isBefore("0.12.0") {
+			hub.awaitMatch("sites --json", `"held"`)
+		}
 		if out, _ := hub.mustChange("sites", "set", "crew", "--collect", "orders,no-worker"); !strings.Contains(out, "worker") {
 			t.Errorf("the site's grant has lost the option:\n%s", out)
 		}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -47,9 +45,9 @@ func (w *world) releasedIncomplete() (sender, receiver *node, source string) {
 	return w.node("incomplete", out), w.node("batches", w.inbox("batches", "batches")), source
 }
 
-func makeReleasedIncomplete(w *world, rel release) {
+func makeReleasedIncomplete(w *world) {
 	sender, receiver, source := w.releasedIncomplete()
-	sender.bin, receiver.bin = rel.binary(w.t), rel.binary(w.t)
+	sender.bin, receiver.bin = previousBinary(w.t), previousBinary(w.t)
 	out := sender.outboxes[0]
 	sender.startReady()
 	sender.command("wait") // ends the set-up
@@ -73,7 +71,7 @@ func makeReleasedIncomplete(w *world, rel release) {
 func TestReleasedIncompleteMarkerAwaitsItsData(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 		sender, receiver, source := w.releasedIncomplete()
 		mustRunScript(t, source, "rm complete")
 		startAll(receiver, sender)
@@ -95,9 +93,9 @@ func (w *world) releasedDoubts() (sender, receiver *node, source string) {
 	return w.node("doubting", out), w.node("doubted", w.inbox("doubted", "doubted", "tree: true")), source
 }
 
-func makeReleasedDoubts(w *world, rel release) {
+func makeReleasedDoubts(w *world) {
 	sender, receiver, source := w.releasedDoubts()
-	sender.bin, receiver.bin = rel.binary(w.t), rel.binary(w.t)
+	sender.bin, receiver.bin = previousBinary(w.t), previousBinary(w.t)
 	w.writeEntries(source, "reverted", "deleted")
 	startAll(receiver, sender)
 	sender.command("wait")
@@ -123,7 +121,7 @@ func makeReleasedDoubts(w *world, rel release) {
 func TestReleasedRestoredRecordIsComparedWithTheInbox(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 		sender, receiver, source := w.releasedDoubts()
 		startAll(receiver, sender)
 		w.awaitEntries(receiver.inboxes[0], "reverted", "added")
@@ -151,10 +149,10 @@ func (w *world) releasedFirstStart() (hub *node, out *outbox, source string) {
 	return hub, out, source
 }
 
-func makeReleasedFirstStart(w *world, rel release) {
+func makeReleasedFirstStart(w *world) {
 	hub, out, source := w.releasedFirstStart()
 	w.networkKey(filepath.Join(releasedHubDir, "registry.key"))
-	hub.bin = rel.binary(w.t)
+	hub.bin = previousBinary(w.t)
 	hub.startReady()
 	removed := w.site("returning", hub.invitedToken("returning", "--send", "firsts"), []*node{hub}, w.outbox("returning", "firsts"))
 	site := w.site("newcomer", hub.invitedToken("newcomer", "--send", "firsts"), []*node{hub}, out)
@@ -180,7 +178,7 @@ func TestReleasedFirstStartIsConfirmedUnlessTheSiteWasRemoved(t *testing.T) {
 	t.Parallel()
 	for name, isFirst := range map[string]bool{"newcomer": true, "returning": false} {
 		t.Run(name, func(t *testing.T) {
-			forEachWorldSince(t, eighthRelease, func(t *testing.T, w *world) {
+			forEachWorldSince(t, "0.9.0", func(t *testing.T, w *world) {
 				hub, out, _ := w.releasedFirstStart()
 				w.renewTimes(filepath.Join(hub.dataDir(), "sites.json")) // a removed site is remembered for 90 days
 				hub.startReady()
@@ -200,50 +198,11 @@ func TestReleasedFirstStartIsConfirmedUnlessTheSiteWasRemoved(t *testing.T) {
 	}
 }
 
-// releasedDamage configures the node in the archive that has found its file "rotten" damaged. The inbox has the good
-// version.
+// releasedDamage configures the node in the archive of 0.10.0 that has found its file "rotten" damaged, because the
+// content had changed and the times had not. The inbox has the good version.
 func (w *world) releasedDamage(source string) (sender, receiver *node) {
 	out := w.outbox("damaged", "intact", fmt.Sprintf("copy: %q", source))
 	return w.node("damaged", out), w.node("intact", w.inbox("intact", "intact", "on_conflict: replace"))
-}
-
-// On tmpfs, a write through a mapping keeps the times of a file. Only 0.10.0 takes that for damage.
-func makeReleasedDamage(w *world, rel release) {
-	source, err := os.MkdirTemp("/dev/shm", "damaged")
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.t.Cleanup(func() { _ = os.RemoveAll(source) })
-	mustRunScript(w.t, source, "printf rotten >rotten; touch -d 2020-01-01T00:00Z rotten")
-	sender, receiver := w.releasedDamage(source)
-	sender.bin, receiver.bin = rel.binary(w.t), rel.binary(w.t)
-	startAll(receiver, sender)
-	sender.command("wait", "--verify")
-	sender.stop()
-	w.changeThroughMapping(filepath.Join(source, "rotten"))
-	sender.startReady()
-	sender.awaitMatch("wait --verify", "damaged")
-	w.awaitLogged(sender.outboxes[0], "damage")
-	sender.stop()
-	receiver.stop()
-	mustRunScript(w.t, w.dir, "cp -r "+source+" copied-damaged; cd out-damaged/.copy; rm -f mount mounts origin")
-}
-
-// changeThroughMapping changes the first byte of a file. It reads that byte first, so that the write causes no page fault.
-func (w *world) changeThroughMapping(path string) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	defer func() { _ = f.Close() }()
-	mapped, err := unix.Mmap(int(f.Fd()), 0, 1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	copy(mapped, strings.ToUpper(string(mapped)))
-	if err := unix.Munmap(mapped); err != nil {
-		w.t.Fatal(err)
-	}
 }
 
 func TestReleasedDamagedOriginalIsNotSent(t *testing.T) {
@@ -251,7 +210,7 @@ func TestReleasedDamagedOriginalIsNotSent(t *testing.T) {
 	tier.Gate(t)
 	t.Parallel()
 	w := newWorld(t)
-	unpackReleased(t, ninthRelease, w.dir)
+	unpackReleased(t, "0.10.0", w.dir)
 	source := w.mkdir("copied-damaged")
 	mustRunScript(t, source, "touch -d 2020-01-01T00:00Z rotten") // the archive has no times
 	sender, receiver := w.releasedDamage(source)

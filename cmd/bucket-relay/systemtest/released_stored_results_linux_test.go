@@ -39,10 +39,10 @@ func (w *world) startScanner(bin, script string) *process {
 		"each", w.mkdir("in-scans"), "--results", w.mkdir("out-pages"), "--empty", "drop", "--", "sh", "-c", script)
 }
 
-func makeReleasedResults(w *world, rel release) {
+func makeReleasedResults(w *world) {
 	n := w.node("pages", w.outbox("pages", "pages")) // each reports unsent results only in the outbox of a node
 	w.inbox("pages", "pages")
-	n.bin = rel.binary(w.t)
+	n.bin = previousBinary(w.t)
 	n.startReady()
 	n.stop()
 	in := w.mkdir("in-scans")
@@ -64,7 +64,7 @@ func makeReleasedResults(w *world, rel release) {
 func TestReleasedCompleteResultsArePublished(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, tenthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.11.0", func(t *testing.T, w *world) {
 		each := w.startScanner(relayBinary(t), "exit 1")
 		each.awaitOutput(`\.hidden" is not sent`) // known only from the release's log
 		nodetest.Within(t, waitLimit, "the results", func() (bool, string) {
@@ -93,14 +93,14 @@ func newReleasedCancellation(w *world) releasedCancellation {
 }
 
 // Unpacking changes the times of a file, so only a digest identifies its version. The first delivery records that digest.
-func makeReleasedCancellation(w *world, rel release) {
+func makeReleasedCancellation(w *world) {
 	c := newReleasedCancellation(w)
 	w.writeFile(filepath.Join(c.source, "cancelled"), "cancelled")
-	c.sender.bin, c.early.bin = rel.binary(w.t), rel.binary(w.t)
+	c.sender.bin, c.early.bin = previousBinary(w.t), previousBinary(w.t)
 	startAll(c.early, c.sender)
 	c.early.inboxes[0].awaitFile("cancelled")
 	c.sender.outboxes[0].awaitClaimed(0)
-	if out := string(c.sender.command("queue", "drop", "cancelled", "--withdraw", "--yes")); !strings.Contains(out, "1 unsent") {
+	if out := string(c.sender.command("queue", "drop", "cancelled", "--cancel", "--yes")); !strings.Contains(out, "1 unsent") {
 		w.t.Fatal(out)
 	}
 	c.sender.stop()
@@ -110,7 +110,7 @@ func makeReleasedCancellation(w *world, rel release) {
 func TestReleasedCancelledFileIsNotSent(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachWorldSince(t, tenthRelease, func(t *testing.T, w *world) {
+	forEachWorldSince(t, "0.11.0", func(t *testing.T, w *world) {
 		c := newReleasedCancellation(w)
 		w.writeFile(filepath.Join(c.source, "new"), "new")
 		startAll(c.early, c.late, c.sender)

@@ -71,7 +71,7 @@ func makeReleasedS3Fetch(w *world) {
 func TestReleasedS3FetchIsContinued(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		store := w.storeWithObjects("kept", "CHANGED")
@@ -90,7 +90,7 @@ func (w *world) startS3Upload(bin string, store *remotetest.Server) *process {
 		"each", w.mkdir("in-s3"), "--to", store.S3.URL, "--endpoint", store.S3.Endpoint)
 }
 
-func makeReleasedS3Upload(w *world, rel release) {
+func makeReleasedS3Upload(w *world) {
 	var id atomic.Pointer[string]
 	killed := make(chan struct{})
 	defer close(killed)
@@ -105,7 +105,7 @@ func makeReleasedS3Upload(w *world, rel release) {
 	input := filepath.Join(w.mkdir("in-s3"), "large")
 	w.writeFile(input, strings.Repeat(".", twoPartBytes))
 	w.setPartnerTime(input)
-	each := w.startS3Upload(rel.binary(w.t), store)
+	each := w.startS3Upload(previousBinary(w.t), store)
 	nodetest.Within(w.t, waitLimit, "the second part", func() (bool, string) { return id.Load() != nil, each.tail() })
 	each.kill()
 	w.mkdir(filepath.Dir(releasedS3Upload))
@@ -116,7 +116,7 @@ func makeReleasedS3Upload(w *world, rel release) {
 func TestReleasedS3UploadIsFinished(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		w.setPartnerTime(filepath.Join(w.dir, releasedS3Input))

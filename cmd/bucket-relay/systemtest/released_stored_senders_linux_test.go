@@ -36,8 +36,8 @@ func (s releasedSenders) startEach(bin string, command ...string) *process {
 	return startProcess(s.t, filepath.Join(s.dir, "each-senders.log"), bin, nil, append(args, command...)...)
 }
 
-func makeReleasedSenders(w *world, rel release) {
-	s, bin := newReleasedSenders(w), rel.binary(w.t)
+func makeReleasedSenders(w *world) {
+	s, bin := newReleasedSenders(w), previousBinary(w.t)
 	s.a.bin, s.receiver.bin = bin, bin
 	startAll(s.receiver, s.a)
 	each := s.startEach(bin, "sh", "-c", "exit 65")
@@ -54,7 +54,7 @@ func makeReleasedSenders(w *world, rel release) {
 func TestReleasedOrderBySenderIsKept(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		w.restoreTags()

@@ -95,8 +95,8 @@ func treeMode(file string) fs.FileMode {
 	return 0o600
 }
 
-func makeReleasedTree(w *world, rel release) {
-	r, bin := newReleasedTree(w), rel.binary(w.t)
+func makeReleasedTree(w *world) {
+	r, bin := newReleasedTree(w), previousBinary(w.t)
 	r.copier.bin, r.tree.bin, r.plain.bin = bin, bin, bin
 	r.makeDelivered()
 	r.makeQueued()
@@ -222,7 +222,7 @@ func checkEntry(top, name string) error {
 
 // forEachReleasedTree runs a test on the unpacked tree of each release that has one. No node runs yet.
 func forEachReleasedTree(t *testing.T, test func(*testing.T, *releasedTree)) {
-	forEachReleaseSince(t, seventhRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.8.0", func(t *testing.T, rel release) {
 		r := newReleasedTree(newWorld(t))
 		unpackReleased(t, rel, r.dir)
 		test(t, r)

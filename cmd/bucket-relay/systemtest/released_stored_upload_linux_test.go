@@ -26,7 +26,7 @@ func (w *world) startUpload(bin string, server *remotetest.Server) *process {
 		"each", w.mkdir("in-upload"), "--to", server.SFTP.URL, "--identity", server.SFTP.Identity, "--known-hosts", server.SFTP.KnownHosts)
 }
 
-func makeReleasedUpload(w *world, rel release) {
+func makeReleasedUpload(w *world) {
 	taken := filepath.Join(w.mkdir("taken-upload"), "renamed")
 	killed := make(chan struct{})
 	defer close(killed)
@@ -39,7 +39,7 @@ func makeReleasedUpload(w *world, rel release) {
 		return err
 	}})
 	w.putPartnerFile(w.mkdir("in-upload"), "renamed")
-	each := w.startUpload(rel.binary(w.t), server)
+	each := w.startUpload(previousBinary(w.t), server)
 	nodetest.Within(w.t, waitLimit, "the rename", func() (bool, string) {
 		_, err := os.Stat(taken)
 		return err == nil, each.tail()
@@ -52,7 +52,7 @@ func makeReleasedUpload(w *world, rel release) {
 func TestReleasedUploadIsNotRepeated(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	forEachReleaseSince(t, sixthRelease, func(t *testing.T, rel release) {
+	forEachReleaseSince(t, "0.7.0", func(t *testing.T, rel release) {
 		w := newWorld(t)
 		unpackReleased(t, rel, w.dir)
 		w.setPartnerTime(filepath.Join(w.dir, releasedUploadInput))

@@ -6,72 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
-
-// A node that runs 0.2.0 would stop at a token's log entry, so no token can be created until that
-// node is upgraded. A 0.2.0 node that joins later only follows the table and stays outside raft.
-func TestReleasedNodeBlocksTokensUntilUpgraded(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	w := newWorld(t)
-	nodes := []*node{w.member("n1", w.netInbox("c1", "c")), w.member("n2"), w.member("n3")}
-	old := nodes[2]
-	bootstrapTogether(nodes...)
-	for _, n := range nodes {
-		n.net.insecure = true
-	}
-	old.bin = releasedBinary(t)
-	key := w.networkKey("key")
-	withKey(key, nodes[:2]...)
-	startAll(nodes...)
-	for _, leads := range []string{"n1", "n3"} {
-		pollCommand(t, leads+" to lead", func() (bool, string) {
-			text, err := nodes[0].cli("leader", "transfer", "--to", leads)
-			return err == nil || strings.Contains(text, "leads already"), text
-		})
-		for _, n := range nodes[:2] {
-			pollCommand(t, n.name+" to name the node that is old", func() (bool, string) {
-				text, err := n.cli("token", "new", "--read")
-				if err == nil {
-					t.Fatalf("%s made a token beside an old node", n.name)
-				}
-				return strings.Contains(text, "first upgrade n3 "), text
-			})
-		}
-	}
-
-	old.stop()
-	old.bin = ""
-	withKey(key, old)
-	old.startReady()
-	pollCommand(t, "a token once all are upgraded", func() (bool, string) {
-		text, err := old.cli("token", "new", "--read")
-		return err == nil, text
-	})
-	id, _ := old.newToken("--read")
-
-	late := w.member("n4")
-	late.net.insecure, late.bin = true, releasedBinary(t)
-	joinVia(nodes[0], late)
-	late.startReady()
-	late.awaitCollector("c1")
-	pollCommand(t, "the leader to say why n4 is outside of raft", func() (bool, string) {
-		leader := awaitLeader(t, nodes...)
-		text, _ := leader.cli("members")
-		return strings.Contains(text, "n4: follows the table without raft: its version is too old"), text
-	})
-	nodes[0].mustChange("token", "revoke", id)
-	nodes[1].mustSetCluster("later", "one")
-	nodetest.Within(t, waitLimit, "n4 to follow", func() (bool, string) {
-		_, known := late.table().Clusters["later"]
-		return known, late.tail()
-	})
-	for _, n := range append(nodes, late) {
-		n.stop()
-	}
-}
 
 // TestReleasedClosedNetworkIsUpgraded upgrades a network with a network key, node by node,
 // while files flow to and from a client. The client keeps its identity, valid tokens stay
@@ -85,7 +21,7 @@ func TestReleasedClosedNetworkIsUpgraded(t *testing.T) {
 	members[1].inboxes = append(members[1].inboxes, back)
 	withKey(w.networkKey("key"), members...)
 	for _, n := range members {
-		n.bin = secondRelease.binary(t)
+		n.bin = previousBinary(t)
 	}
 	startAll(members...)
 	tokenFile := func(args ...string) (id, path string) {
@@ -100,7 +36,7 @@ func TestReleasedClosedNetworkIsUpgraded(t *testing.T) {
 	_, token := tokenFile("--collect", "c", "--send", "back")
 	in := w.netInbox("far", "c")
 	far := w.closedClient("far", token, members, in, w.outbox("far", "back"))
-	far.bin = secondRelease.binary(t)
+	far.bin = previousBinary(t)
 	far.startReady()
 	members[0].awaitListed("c1", "c2", "far")
 	far.awaitCollectors("back")

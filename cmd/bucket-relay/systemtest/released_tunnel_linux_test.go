@@ -7,10 +7,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// Version 0.8.0 always makes the inner handshake. It is omitted once both nodes are newer.
-func TestReleasedNodeKeepsTheInnerHandshakeOfATunnel(t *testing.T) {
+// Files pass through a tunnel in both directions, and a site needs no second handshake inside it.
+func TestReleasedAndCurrentNodesShareATunnel(t *testing.T) {
 	t.Parallel()
-	old := seventhRelease.binary(t)
+	old := previousBinary(t)
 	for name, c := range map[string]struct{ hub, site string }{"old hub": {hub: old}, "old site": {site: old}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -24,8 +24,8 @@ func TestReleasedNodeKeepsTheInnerHandshakeOfATunnel(t *testing.T) {
 			shop.bin = c.site
 			shop.startReady()
 			hub.awaitListed("sales", "prices")
-			if !shop.sendsWithHandshake("mixed") {
-				t.Error("the site has omitted the handshake although one node is older")
+			if shop.sendsWithHandshake("mixed") {
+				t.Error("the site has made a handshake although both nodes can omit it")
 			}
 			mustRelay(t, down, []*inbox{prices}, 5)
 

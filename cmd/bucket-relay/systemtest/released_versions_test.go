@@ -10,68 +10,52 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// release is the short commit ID of a released version.
+// release is the version of a release, such as 0.12.0.
 type release string
 
-// releases has the supported releases, oldest first.
+// releases has every release, oldest first. The tests open the stored data of each.
 var releases = func() (all []release) {
 	for _, r := range releasetest.All() {
-		all = append(all, release(r.Commit))
+		all = append(all, release(r.Version))
 	}
 	return all
 }()
 
-// The releases that a test names, because they have introduced or changed a feature.
-var (
-	firstRelease   = releaseOf("0.2.0") // no network key or tokens; claims are in .relay/claimed
-	secondRelease  = releaseOf("0.3.0")
-	thirdRelease   = releaseOf("0.4.0")
-	fourthRelease  = releaseOf("0.5.0")
-	fifthRelease   = releaseOf("0.6.0")
-	sixthRelease   = releaseOf("0.7.0")
-	seventhRelease = releaseOf("0.8.0")
-	eighthRelease  = releaseOf("0.9.0")
-	ninthRelease   = releaseOf("0.10.0")
-	tenthRelease   = releaseOf("0.11.0")
-)
+// previousRelease is the only release whose program the tests run.
+var previousRelease = releases[len(releases)-1]
 
-func releaseOf(version string) release { return release(releasetest.Since(version)[0].Commit) }
-
-// latestRelease is for tests that are too slow to run with each release. A test of a missing feature names its release.
-var latestRelease = releases[len(releases)-1]
-
-// binary returns the path of the release's binary. It skips the test outside a full run, or if there is no binary.
-// BUCKET_RELAY_RELEASED is the path of the binary of the previous release. The others are in the same directory.
-func (r release) binary(t testing.TB) string {
+// previousBinary returns the program of the previous release. It skips the test outside a full run, or if there is none.
+func previousBinary(t testing.TB) string {
 	t.Helper()
 	tier.Full(t)
-	first := os.Getenv("BUCKET_RELAY_RELEASED")
-	if first == "" {
-		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")
+	bin := os.Getenv("BUCKET_RELAY_RELEASED")
+	if bin == "" {
+		t.Skip("needs the previous release: BUCKET_RELAY_RELEASED=$(.ci/released)")
 	}
-	if r == latestRelease {
-		return first
+	return bin
+}
+
+// index returns the release's position in releases. It panics for an unknown version.
+func (r release) index() int {
+	i := slices.Index(releases, r)
+	if i < 0 {
+		panic("releases.txt does not list version " + r)
 	}
-	return filepath.Join(filepath.Dir(first), "released-"+string(r))
+	return i
 }
 
 // isBefore reports whether r is older than other.
-func (r release) isBefore(other release) bool {
-	return slices.Index(releases, r) < slices.Index(releases, other)
-}
+func (r release) isBefore(other release) bool { return r.index() < other.index() }
+
+// commit returns the short commit ID of the release.
+func (r release) commit() string { return releasetest.All()[r.index()].Commit }
 
 // archive returns the path of the data that the release stored.
-func (r release) archive() string { return filepath.Join("testdata", "released", string(r)+".tar.gz") }
-
-// releasedBinary returns the binary of 0.2.0, for tests of a peer that lacks a feature.
-func releasedBinary(t testing.TB) string {
-	t.Helper()
-	return firstRelease.binary(t)
-}
+func (r release) archive() string { return filepath.Join("testdata", "released", r.commit()+".tar.gz") }
 
 // sampleReleases returns all releases in a full run, and otherwise the oldest and the latest.
 func sampleReleases(t *testing.T) []release {
-	return tier.Sample(t, []release{firstRelease, latestRelease}, releases)
+	return tier.Sample(t, []release{releases[0], previousRelease}, releases)
 }
 
 // forEachRelease runs the test in parallel with others, with one parallel subtest per release.
@@ -79,14 +63,14 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	forReleases(t, releases, test)
 }
 
-// forEachReleaseBefore is like forEachRelease, for behavior that the given release has changed.
+// forEachReleaseBefore is like forEachRelease, for data that the given release has changed.
 func forEachReleaseBefore(t *testing.T, changed release, test func(*testing.T, release)) {
-	forReleases(t, releases[:slices.Index(releases, changed)], test)
+	forReleases(t, releases[:changed.index()], test)
 }
 
-// forEachReleaseSince is like forEachRelease, for a feature that the given release has introduced.
+// forEachReleaseSince is like forEachRelease, for data that the given release has introduced.
 func forEachReleaseSince(t *testing.T, introduced release, test func(*testing.T, release)) {
-	forReleases(t, releases[slices.Index(releases, introduced):], test)
+	forReleases(t, releases[introduced.index():], test)
 }
 
 // releaseSlots limits how many tests of a release run at the same time. The gate's -parallel 256 would start them all at

@@ -2,33 +2,50 @@ package systemtest
 
 import (
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
 
-// The tests in this file combine the command work with the releases. Version 0.10.0 is the last one without it.
+// The tests in this file combine the command work with the previous release.
+
+// forEachMixedFarm runs a test with a released worker, and with a released sender.
+func forEachMixedFarm(t *testing.T, configure func(*testing.T) *farm, test func(*testing.T, *farm)) {
+	t.Parallel()
+	released := previousBinary(t)
+	for name, bins := range map[string][2]string{"worker": {released, ""}, "sender": {"", released}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := configure(t)
+			f.workerBin, f.hub.bin = bins[0], bins[1]
+			test(t, f)
+		})
+	}
+}
 
 func TestReleasedAndCurrentWorkerAndSender(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
-	t.Parallel()
-	for name, useRelease := range map[string]func(f *farm, bin string){
-		"worker": func(f *farm, bin string) { f.workerBin = bin },
-		"sender": func(f *farm, bin string) { f.hub.bin = bin },
-	} {
-		t.Run(name, func(t *testing.T) {
-			forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-				f := configureFarm(t)
-				useRelease(f, rel.binary(t))
-				checkMixedFarm(t, f)
-			})
-		})
-	}
+	forEachMixedFarm(t, configureFarm, checkMixedFarm)
+}
+
+func TestReleasedAndCurrentNodesListAndStopARunningJob(t *testing.T) {
+	tier.Full(t)
+	tier.Gate(t)
+	forEachMixedFarm(t, configureFarm, func(_ *testing.T, f *farm) {
+		f.hub.startReady()
+		f.invite()
+		worker := f.startWorker("--", "sh", "-c", "echo begun; exec sleep 600", "sh", "{}", "{result}")
+		f.submit("slow")
+		worker.awaitOutput("begun")
+		f.submit("waiting")
+		f.hub.awaitMatch("jobs", `slow +farm-.* begun`, "1 running, 1 waiting")
+		f.mustRun("queue", "drop", "work", "--cancel", "--running", "--yes")
+		f.jobs.awaitEmpty(waitLimit)
+		worker.stop()
+		f.wantOnlyResults()
+	})
 }
 
 // checkMixedFarm lets jobs succeed, retries a failed job, and stops the worker during a job.
@@ -62,41 +79,13 @@ cp "$1" "$2.out"`
 	f.wantOnlyResults("a.out", "b.out", "c.out", "invalid.out", "slow.out", "waiting.out")
 }
 
-func TestReleasedMemberIsNamedByAnInvitationForWorkers(t *testing.T) {
-	tier.Full(t)
-	tier.Gate(t)
-	t.Parallel()
-	f := configureFarm(t)
-	old := f.member("attic")
-	old.bin = ninthRelease.binary(t)
-	withKey(f.key, old)
-	f.hub.startReady()
-	joinVia(f.hub, old)
-	old.startReady()
-	f.hub.awaitAlive(2)
-	for at, want := range map[*node]string{f.hub: "first upgrade attic", old: "the member attic runs version"} {
-		text, err := at.cli("invite", "farm", "--work", "work", "--send", "done")
-		if err == nil || !strings.Contains(text, want) {
-			t.Errorf("at %s: %v, want %q\n%s", at.name, err, want, text)
-		}
-	}
-
-	old.stop()
-	old.bin = ""
-	old.startReady()
-	f.invite()
-	f.startWorker(copyJob...)
-	f.submit("job")
-	f.awaitResults("job")
-}
-
-// The worker accepts only a few files at a time, and the sender knows nothing of that limit.
+// The worker accepts only a few files at a time.
 func TestReleasedSenderDeliversEveryFileToALimitedWorker(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
 	t.Parallel()
 	c, origin := newPoolChain(t, "1s")
-	origin.bin = ninthRelease.binary(t)
+	origin.bin = previousBinary(t)
 	const limit = 3
 	worker := c.add(c.node("worker", c.inbox("worker", "work", asWorker, fmt.Sprint("max_unfinished: ", limit))), origin)
 	c.bootNodes(worker, origin)
@@ -113,23 +102,4 @@ func TestReleasedSenderDeliversEveryFileToALimitedWorker(t *testing.T) {
 	if dead := origin.out.dead(); len(dead) > 0 {
 		t.Errorf("the sender has the dead letters %v", dead)
 	}
-}
-
-func TestReleasedJoinRejectsAnInvitationForWorkers(t *testing.T) {
-	tier.Full(t)
-	tier.Gate(t)
-	t.Parallel()
-	released := ninthRelease.binary(t)
-	f := newFarm(t)
-	dir := t.TempDir()
-	join := exec.CommandContext(t.Context(), released, "join", f.invitation,
-		"--config", filepath.Join(dir, "relay.yaml"), "--dir", dir, "--data-dir", filepath.Join(dir, "data"), "--http", "127.0.0.1:0")
-	text, err := join.CombinedOutput()
-	if err == nil || !strings.Contains(string(text), "comes from a newer version") {
-		t.Errorf("join: %v\n%s", err, text)
-	}
-	if written, err := os.ReadDir(dir); err != nil || len(written) > 0 {
-		t.Errorf("join has written %v, %v", written, err)
-	}
-	f.wantNoTrace()
 }

@@ -151,7 +151,7 @@ func TestNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
 }
 
 func TestReleasedNodesAddAndRotateANetworkKeyWithoutLoss(t *testing.T) {
-	addAndRotateANetworkKey(t, releasedBinary)
+	addAndRotateANetworkKey(t, previousBinary)
 }
 
 // While files flow, a network gets a network key, starts to reject unencrypted connections, and

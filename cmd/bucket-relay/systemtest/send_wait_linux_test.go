@@ -126,19 +126,6 @@ func checkSendWaitIsDeclined(t *testing.T, n *node, dir string) {
 	}
 }
 
-func TestReleasedCollectorDeclinesQueries(t *testing.T) {
-	tier.Full(t)
-	forEachReleaseBefore(t, fourthRelease, func(t *testing.T, r release) {
-		w := newWorld(t)
-		in := w.netInbox("c1", "c")
-		n := w.member("n1", in)
-		n.bin = r.binary(t)
-		n.startReady()
-		n.awaitCollector("c1")
-		checkSendWaitIsDeclined(t, n, in.dir)
-	})
-}
-
 func TestNodeJSCollectorDeclinesQueries(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

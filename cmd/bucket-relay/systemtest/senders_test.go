@@ -66,28 +66,16 @@ func TestInboxHasADirectoryForEachAuthenticatedSender(t *testing.T) {
 	hub.awaitOutput([]string{"trace", "sales.csv"}, "shop-3/sales.csv")
 }
 
-// Released members do not state their names.
-func TestReleasedSendersGetTheirDirectories(t *testing.T) {
+func TestReleasedSenderGetsItsDirectory(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
 	w := newWorld(t)
-	in := w.netInbox("sales_1", "sales", "by_sender: true")
-	nodes, outs := []*node{w.member("hub", in)}, map[string]*outbox{}
-	for i, r := range []release{firstRelease, thirdRelease} {
-		name := fmt.Sprint("old-", i)
-		outs[name] = w.outbox(name, "sales")
-		n := w.member(name, outs[name])
-		n.bin, nodes = r.binary(t), append(nodes, n)
-	}
-	bootstrapTogether(nodes...)
-	startAll(nodes...)
-	for _, n := range nodes {
-		n.awaitCollectors("sales_1")
-	}
-	for name, out := range outs {
-		for _, file := range []string{"a", "b", "sales.csv"} {
-			out.put(file)
-			defer in.awaitFrom(name, file)
-		}
-	}
+	in, out := w.netInbox("sales_1", "sales", "by_sender: true"), w.outbox("old", "sales")
+	hub, old := w.member("hub", in), w.member("old", out)
+	old.bin = previousBinary(t)
+	bootstrapTogether(hub, old)
+	startAll(hub, old)
+	old.awaitCollectors("sales_1")
+	out.put("sales.csv")
+	in.awaitFrom("old", "sales.csv")
 }

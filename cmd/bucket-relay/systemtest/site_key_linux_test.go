@@ -143,62 +143,18 @@ func TestSitesFollowANewNetworkKey(t *testing.T) {
 	running.awaitBody("/v1/status", "the token was revoked")
 }
 
-// The hub has recorded both sites as version 0.4.0, whose tokens have no grants.
-func TestReleasedSitesFollowANewNetworkKeyAfterTheirUpgrade(t *testing.T) {
+func TestReleasedSiteAndMemberFollowANewNetworkKey(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	f := newKeyFleet(t)
-	hub := f.members[0]
-	hub.bin = thirdRelease.binary(t)
-	hub.startReady()
-	var sites []keySite
-	for name, r := range map[string]release{"v4": thirdRelease, "v5": fourthRelease} {
-		_, token := hub.recordedToken("--site", name, "--send", "sales", "--collect", "prices")
-		sites = append(sites, f.startSite(name, r.binary(t), token))
-	}
-	before := time.Now().UTC().Format(time.RFC3339Nano)
-	restart := func(n *node, bin string) {
-		n.stop()
-		n.bin = bin
-		n.startReady()
-	}
-	restart(hub, "")
-	f.useKeys(f.oldLine + f.newLine)
-	hub.awaitMatch("key status", `site v4: too old`, `site v5: too old`, `next: keep the old network key, and upgrade the sites`)
-	hub.mustChange("key", "carry", "--before", before)
-	for _, s := range sites {
-		restart(s.node, s.bin) // it requests a certificate
-	}
-	f.exchange("monday", sites...)
-
-	for _, s := range sites {
-		restart(s.node, "")
-	}
-	hub.awaitMatch("key status", `next: run 'bucket-relay key remove'`)
-	f.useKeys(f.newLine)
-	f.exchange("tuesday", sites...)
-}
-
-func TestReleasedMemberBlocksKeyCarryUntilItsUpgrade(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	f := newKeyFleet(t, "n2", "old")
-	hub, old := f.members[0], f.members[2]
-	old.bin = fourthRelease.binary(t)
+	f := newKeyFleet(t, "old")
+	f.members[1].bin = previousBinary(t)
 	startAll(f.members...)
-	shop := f.startSite("shop", "", f.invite("shop"))
+	shop := f.startSite("shop", previousBinary(t), f.invite("shop"))
 	f.useKeys(f.oldLine + f.newLine)
-	hub.wantFailure("key carry --before now", "first upgrade old")
-	f.exchange("monday", shop)
-	old.stop()
-	hub.wantFailure("key carry --before now", "first upgrade old")
-
-	old.bin = ""
-	old.startReady()
-	hub.awaitMatch("key carry --before now", `approved `)
+	f.members[0].awaitMatch("key carry --before now", `approved `)
 	for _, m := range f.members {
 		m.awaitMatch("key status", `next: run 'bucket-relay key remove'`)
 	}
 	f.useKeys(f.newLine)
-	f.exchange("tuesday", shop)
+	f.exchange("monday", shop)
 }

@@ -25,9 +25,9 @@ func (n *node) reloadWith(format string, args ...any) {
 	n.mustChange("reload")
 }
 
-// Every site has only n1 in its file, and only the site "current" can use another member.
-func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.T) {
-	binaries := map[string]string{"old-4": thirdRelease.binary(t), "old-5": fourthRelease.binary(t)}
+// Every site has only n1 in its file, and only the sites "current" and "old" can use another member.
+func TestReleasedAndRestrictedSitesLoseTheirMember(t *testing.T) {
+	binaries := map[string]string{"old": previousBinary(t)}
 	t.Parallel()
 	w := newWorld(t)
 	_, members, out, ins := startClosedTrio(w)
@@ -39,30 +39,30 @@ func TestReleasedAndRestrictedSitesAreListedAndCutOffWithTheirMember(t *testing.
 	t.Cleanup(webhook.Close)
 	proxy, _ := startConnectProxy(t, strings.TrimPrefix(members[0].admin, "http://"))
 	sites := map[string]*node{}
-	for name, options := range map[string][]string{"current": nil, "old-4": nil, "old-5": nil, "fixed": {"fixed_servers: true"}, "proxied": {"proxy: " + proxy}} {
+	for name, options := range map[string][]string{"current": nil, "old": nil, "fixed": {"fixed_servers: true"}, "proxied": {"proxy: " + proxy}} {
 		site := w.site(name, members[0].invitedToken(name, "--send", "c", "--collect", "c"), members[:1], w.outbox(name, "c"), w.netInbox(name, "c"))
 		site.bin, site.net.options = binaries[name], append(site.net.options, options...)
 		site.start()
 		sites[name], ins = site, append(ins, site.inboxes[0])
 	}
-	members[0].awaitListed("c1", "c2", "current", "fixed", "old-4", "old-5", "proxied")
+	members[0].awaitListed("c1", "c2", "current", "fixed", "old", "proxied")
 	mustRelay(t, out, ins, 3)
-	for name := range binaries {
-		sites[name].awaitCollectors("c1", "c2", "current", "fixed", "old-4", "old-5", "proxied")
-		mustRelay(t, sites[name].outboxes[0], ins, 3)
-	}
-	notes := []string{`old-4, old-5: may depend on n1 alone: too old .* upgrade`, `fixed: depends on n1 alone: opted out`, `proxied: depends on n1 alone: has .* but cannot connect`}
-	members[1].awaitMatch("sites", append(notes, `2 of 5 sites have`)...)
-	members[2].awaitMatch("health", append(notes, `can lose 1 more node, but 4 sites depend on one member`)...)
+	sites["old"].awaitCollectors("c1", "c2", "current", "fixed", "old", "proxied")
+	mustRelay(t, sites["old"].outboxes[0], ins, 3)
+	notes := []string{`fixed: depends on n1 alone: opted out`, `proxied: depends on n1 alone: has .* but cannot connect`}
+	members[1].awaitMatch("sites", append(notes, `3 of 4 sites have`)...)
+	members[2].awaitMatch("health", append(notes, `can lose 1 more node, but 2 sites depend on one member`)...)
 
 	for _, n := range members[1:] {
 		n.reloadWith("notify: [ { url: %q } ]", webhook.URL)
 	}
 	members[0].kill()
 	for _, n := range members[1:] {
-		n.awaitMatch("status --check", `CRITICAL.* 4 sites are cut off .*: all used the member n1, which is not running`)
+		n.awaitMatch("status --check", `CRITICAL.* 2 sites are cut off .*: all used the member n1, which is not running`)
 	}
-	members[1].awaitSite("current", "in contact", func(s httpapi.Site) bool { return !s.Silent && s.Redundancy.Cause == "" })
+	for _, name := range []string{"current", "old"} {
+		members[1].awaitSite(name, "in contact", func(s httpapi.Site) bool { return !s.Silent && s.Redundancy.Cause == "" })
+	}
 	nodetest.Within(t, waitLimit, "one notification", func() (bool, string) { return cutOffs.Load() == 1, fmt.Sprint(cutOffs.Load()) })
 	_, token := members[1].newToken("--admin")
 	_, page := members[1].requestWithToken(members[1].httpsClient(), token, http.MethodGet, members[1].https("/page/network.json"), "")

@@ -261,39 +261,35 @@ func TestSiteInContactIsRemovedOnlyByForce(t *testing.T) {
 	home.awaitMatch("sites", "there are no sites")
 }
 
-// An older member learns of heartbeats only from raft. After its upgrade, not even the heartbeats of an
-// older client node go through raft.
+// Members of both versions share the heartbeats of client nodes of both versions.
 func TestReleasedNodesAgreeOnAbsentSites(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseBefore(t, thirdRelease, func(t *testing.T, r release) {
-		w := newWorld(t)
-		nodes, _, _ := newTrio(w)
-		old := nodes[2]
-		old.bin = r.binary(t)
-		startAll(nodes...)
-		current := w.client("current", nodes[:1], w.netInbox("current", "shop"))
-		older := w.client("older", nodes[:1], w.netInbox("older", "shop"))
-		older.bin = r.binary(t)
-		startAll(current, older)
-		nodetest.Within(t, waitLimit, "the older member to see both collectors after several heartbeats", func() (bool, string) {
-			nodes[1].awaitHeartbeats("current", 4)
-			a, hasCurrent := old.collector("current")
-			b, hasOlder := old.collector("older")
-			return hasCurrent && hasOlder && a.Absent == "" && b.Absent == "", fmt.Sprintf("%+v %+v", a, b)
-		})
-		current.kill()
-		if r != firstRelease { // 0.2.0 has no absent collectors
-			old.awaitAbsent("current", true)
-		}
-
-		old.stop()
-		old.bin = ""
-		old.startReady()
-		old.awaitSite("current", "silent", isSilent)
-		old.awaitHeartbeatsWithoutRaft(older.status().NodeID, "older")
-		older.kill()
-		old.awaitAbsent("older", true)
+	t.Parallel()
+	w := newWorld(t)
+	nodes, _, _ := newTrio(w)
+	old := nodes[2]
+	old.bin = previousBinary(t)
+	startAll(nodes...)
+	current := w.client("current", nodes[:1], w.netInbox("current", "shop"))
+	older := w.client("older", nodes[:1], w.netInbox("older", "shop"))
+	older.bin = previousBinary(t)
+	startAll(current, older)
+	nodetest.Within(t, waitLimit, "the older member to see both collectors after several heartbeats", func() (bool, string) {
+		nodes[1].awaitHeartbeats("current", 4)
+		a, hasCurrent := old.collector("current")
+		b, hasOlder := old.collector("older")
+		return hasCurrent && hasOlder && a.Absent == "" && b.Absent == "", fmt.Sprintf("%+v %+v", a, b)
 	})
+	current.kill()
+	old.awaitAbsent("current", true)
+
+	old.stop()
+	old.bin = ""
+	old.startReady()
+	old.awaitSite("current", "silent", isSilent)
+	old.awaitHeartbeatsWithoutRaft("older", "older")
+	older.kill()
+	old.awaitAbsent("older", true)
 }
 
 // The heartbeat is longer than the test's limit.

@@ -129,31 +129,6 @@ func TestLegacyUploaderSendsPaths(t *testing.T) {
 	}
 }
 
-// A collector that runs 0.2.0 would reject paths permanently, so the files must wait for its
-// upgrade.
-func TestReleasedCollectorIsSentNoPaths(t *testing.T) {
-	tier.Full(t)
-	t.Parallel()
-	w := newWorld(t)
-	in := w.inbox("old", "json")
-	out := w.outbox("out", "json", "subdirectories: true")
-	up, down := w.node("up", out), w.node("down", in)
-	down.bin = releasedBinary(t)
-	down.startReady()
-	up.startReady()
-	out.put("sub/a.json")
-	out.put("b.json")
-	in.awaitFile("b.json")
-	up.stuckFor("old")
-	if dead := out.dead(); len(dead) > 0 {
-		t.Fatalf("unexpected dead letters: %s", dead)
-	}
-	down.stop()
-	down.bin, in.options = "", []string{"subdirectories: true"}
-	down.startReady()
-	in.awaitFile("sub/a.json")
-}
-
 func TestModeOnePicksACollectorThatAcceptsSubdirectories(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()

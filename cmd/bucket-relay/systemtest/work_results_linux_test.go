@@ -48,13 +48,12 @@ func TestFailureInTheThirdPoolIsRetriedAtTheFirstSender(t *testing.T) {
 
 func TestFailureInTheThirdPoolIsRetriedAtAReleasedSender(t *testing.T) {
 	tier.Full(t)
-	forEachReleaseSince(t, tenthRelease, func(t *testing.T, rel release) {
-		f := configureFarm(t)
-		f.hub.bin = rel.binary(t)
-		f.hub.startReady()
-		f.invite()
-		checkChainOfPools(f)
-	})
+	t.Parallel()
+	f := configureFarm(t)
+	f.hub.bin = previousBinary(t)
+	f.hub.startReady()
+	f.invite()
+	checkChainOfPools(f)
 }
 
 func checkChainOfPools(f *farm) {

@@ -7,24 +7,15 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/releasetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
 )
 
 func TestReleasedHubServesAWindowsSite(t *testing.T) {
 	t.Parallel()
-	oldest := os.Getenv("BUCKET_RELAY_RELEASED")
-	if oldest == "" {
-		t.Skip("needs the released versions: BUCKET_RELAY_RELEASED=$(.ci/released)")
+	program := os.Getenv("BUCKET_RELAY_RELEASED")
+	if program == "" {
+		t.Skip("needs the previous release: BUCKET_RELAY_RELEASED=$(.ci/released)")
 	}
-	for _, release := range releasetest.Since("0.6.0") { // 0.6.0 knows neither Windows sites nor the response in-use
-		t.Run(release.Commit, func(t *testing.T) { // not in parallel, because all hubs use the default port for their inboxes
-			checkReleasedHub(t, filepath.Join(filepath.Dir(oldest), "released-"+release.Commit))
-		})
-	}
-}
-
-func checkReleasedHub(t *testing.T, program string) {
 	s := startSite(t, options{inbox: "replace", hubProgram: program})
 	s.exchange("prices.csv")
 

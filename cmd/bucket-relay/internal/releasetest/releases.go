@@ -3,7 +3,6 @@ package releasetest
 import (
 	_ "embed" // for releases.txt
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -13,7 +12,7 @@ var list string
 // Release is a released version of the program.
 type Release struct {
 	Version string // such as 0.8.0
-	Commit  string // the first 7 digits of the commit ID, as in the names of the release's program and test data
+	Commit  string // the first 7 digits of the commit ID, as in the names of the release's test data
 }
 
 // All returns every release, oldest first. It panics if releases.txt is malformed.
@@ -30,14 +29,4 @@ func All() []Release {
 		all = append(all, Release{Version: fields[0], Commit: fields[1][:7]})
 	}
 	return all
-}
-
-// Since returns the release with the given version, followed by all later ones. It panics if there is no such release.
-func Since(version string) []Release {
-	all := All()
-	i := slices.IndexFunc(all, func(r Release) bool { return r.Version == version })
-	if i < 0 {
-		panic("releases.txt does not list version " + version)
-	}
-	return all[i:]
 }
