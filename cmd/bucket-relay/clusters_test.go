@@ -55,12 +55,10 @@ func TestClusterSetAndRemove(t *testing.T) {
 	got.checkStderr(t, "the reason (conflict)")
 }
 
-func TestClustersHasTheSubcommandsOfCluster(t *testing.T) {
-	for _, name := range []string{"clusters", "cluster"} {
-		f := newFakeNode(t, map[string][]string{"PUT /v1/clusters/sales": {"{}"}, "DELETE /v1/clusters/sales": {"{}"}})
-		f.runAt(t, name, "set", "sales", "--mode", "one").check(t, 0, "cluster sales: each file now goes to one of its inboxes")
-		f.runAt(t, name, "rm", "sales").check(t, 0, "cluster sales is removed")
-	}
+func TestClustersSetAndRemove(t *testing.T) {
+	f := newFakeNode(t, map[string][]string{"PUT /v1/clusters/sales": {"{}"}, "DELETE /v1/clusters/sales": {"{}"}})
+	f.runAt(t, "clusters", "set", "sales", "--mode", "one").check(t, 0, "cluster sales: each file now goes to one of its inboxes")
+	f.runAt(t, "clusters", "rm", "sales").check(t, 0, "cluster sales is removed")
 }
 
 func TestClustersSetWarnsOfAClusterWithoutInboxes(t *testing.T) {

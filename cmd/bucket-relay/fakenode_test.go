@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
 // fakeNode serves the admin API from lists of responses, keyed by "METHOD /path". A response is a
@@ -40,8 +42,8 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	f.requests = append(f.requests, strings.TrimSpace(r.Method+" "+r.URL.RequestURI()+" "+string(body)))
 	response, ok := f.next(r.Method + " " + r.URL.Path)
-	if !ok && r.URL.Path == "/v1/problems" { // like a node without a list
-		response, ok = "404 not-found", true
+	if !ok && r.URL.Path == "/v1/problems" {
+		response, ok = `{"problems":[]}`, true
 	}
 	if !ok {
 		http.Error(w, "unexpected request", http.StatusTeapot)
@@ -50,12 +52,31 @@ func (f *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var status int
 	var code string
 	if n, _ := fmt.Sscanf(response, "%d %s", &status, &code); n != 2 {
+		if r.URL.Path == "/v1/queues" && r.URL.Query().Get("queue")+r.URL.Query().Get("spool") != "" {
+			serveSelectedQueues(w, r, response)
+			return
+		}
 		_, _ = io.WriteString(w, response)
 		return
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
 	_, _ = fmt.Fprintf(w, `{"type":"about:blank","title":"T","status":%d,"code":%q,"detail":"the reason"}`, status, code)
+}
+
+// serveSelectedQueues applies the parameters queue and spool to a list of queues, as a node does.
+func serveSelectedQueues(w http.ResponseWriter, r *http.Request, document string) {
+	var list httpapi.QueueList
+	err := json.Unmarshal([]byte(document), &list)
+	if err == nil {
+		list.Queues, err = httpapi.Catalog{}.SelectQueues(r.URL.Query().Get("queue"), r.URL.Query().Get("spool"), list.Queues)
+	}
+	if err != nil {
+		_ = httpapi.WriteProblem(w, r, httpapi.Problemf(httpapi.ErrInvalid, "%v", err))
+		return
+	}
+	list.Selected = true
+	_ = json.NewEncoder(w).Encode(list)
 }
 
 func (f *fakeNode) next(request string) (string, bool) {

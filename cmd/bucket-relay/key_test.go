@@ -21,18 +21,18 @@ func TestKeyStatusAdvisesRemovalOnlyWithoutDependents(t *testing.T) {
 		`{"sites":[{"name":"a","state":"unapproved"}]}`: "run 'bucket-relay key carry",
 		`{"sites":[{"name":"a","state":"approved"}]}`:   "keep the old network key, and wait",
 		`{"sites":[{"name":"a","state":"unsaved"}]}`:    "keep the old network key, and wait",
-		`{"sites":[{"name":"a","state":"upgrade"}]}`:    "keep the old network key, and upgrade the sites",
 		`{"sites":[{"name":"a","state":"unnamed"}]}`:    "keep the old network key, and replace the tokens",
 		`{"sites":[{"name":"a","state":"unrecorded"}]}`: "if the sites without a record are yours",
 		`{"tokens":[{"id":"t","scopes":["read"]}]}`:     "keep the old network key, and replace the tokens",
 		`{"tokens_error":"no leader"}`:                  "keep the old network key, and repeat",
-		"404 not-found":                                 "keep the old network key, and upgrade the members",
 	} {
 		f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}, "GET /v1/keys/dependents": {dependents}})
 		if got := f.runAt(t, "key", "status"); got.code != 1 || !strings.Contains(got.out, "next: "+want) {
 			t.Errorf("%s: %+v", dependents, got)
 		}
 	}
+	f := newFakeNode(t, map[string][]string{"GET /v1/members": {members}, "GET /v1/keys/dependents": {"404 not-found"}})
+	f.runAt(t, "key", "status").check(t, 1, "")
 }
 
 func TestReloadWarnsBeforeALockout(t *testing.T) {

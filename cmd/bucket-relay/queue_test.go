@@ -107,11 +107,8 @@ func TestQueueMoveAcceptsShortTargets(t *testing.T) {
 }
 
 func TestNodesWithoutQueues(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {"404 not-found", "501 no-queues"}})
-	got := f.runAt(t, "queue", "ls")
-	got.check(t, 1, "")
-	got.checkStderr(t, "older version", "bucket-relay spools")
-	got = f.runAt(t, "queue", "drop", "x", "--yes")
+	f := newFakeNode(t, map[string][]string{"GET /v1/queues": {"501 no-queues"}})
+	got := f.runAt(t, "queue", "drop", "x", "--yes")
 	got.check(t, 1, "")
 	got.checkStderr(t, "the reason (no-queues)")
 }

@@ -43,6 +43,8 @@ func TestStatusCheckWarnsOfRetainedFilesNearALimit(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/status": {`{"name":"n1","status":"waiting"}`}, "GET /v1/queues": {`{}`},
 		"GET /v1/spools": {`{"spools":[{"name":"out","kind":"outbox","status":"waiting","reason_code":"retained","reason":"half","remedy":"start it"}]}`},
+		"GET /v1/problems": {`{"problems":[{"severity":"warning","kind":"outbox","name":"out",
+			"status":"waiting","reason_code":"retained","reason":"half","remedy":"start it"}]}`},
 	})
 	f.runAt(t, "status", "--check").check(t, 1, "BUCKET-RELAY WARNING - n1: outbox out: half | queued=0;;;0 oldest=0s;900;;0 dead=0;;;0", "remedy: start it")
 }

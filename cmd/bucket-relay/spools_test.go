@@ -22,7 +22,7 @@ func TestSpoolsWatchSucceedsWhenInterrupted(t *testing.T) {
 		if requests++; requests == 3 {
 			interrupt()
 		}
-		_, _ = w.Write([]byte(`{"spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75}]}`))
+		_, _ = w.Write([]byte(`{"spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75,"status":"ok"}]}`))
 	}))
 	defer server.Close()
 	var out, err bytes.Buffer
@@ -53,8 +53,7 @@ func TestStatusAndRemedyComeFromTheNode(t *testing.T) {
 
 func TestSpoolsOfAllNodes(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"GET /v1/spools": {
-		`{"spools":[],"nodes":[{"name":"n1","spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75}]},{"name":"n2","spools":[],"error":"gone"},{"name":"n3","spools":[]}]}`,
-		`{"spools":[{"name":"o1","kind":"outbox"}]}`,
+		`{"spools":[],"nodes":[{"name":"n1","spools":[{"name":"o1","kind":"outbox","queued":3,"oldest_s":75,"status":"ok"}]},{"name":"n2","spools":[],"error":"gone"},{"name":"n3","spools":[]}]}`,
 	}})
 	f.runAt(t, "spools", "--all").check(t, 0,
 		"OUTBOX/INBOX  QUEUED  IN FLIGHT  DEAD  OLDEST  STATE",
@@ -62,9 +61,6 @@ func TestSpoolsOfAllNodes(t *testing.T) {
 		"outbox o1          3          0     0   1m15s  ok",
 		"node n2                                        unknown: gone",
 		"node n3                                        no outbox and no inbox")
-	got := f.runAt(t, "spools", "--all")
-	got.check(t, 0, "OUTBOX/INBOX  QUEUED  IN FLIGHT  DEAD  OLDEST  STATE", "outbox o1          0          0     0       -  ok")
-	got.checkStderr(t, "older version")
 }
 
 func TestSpoolsShowsTheAgeOfFilesInFlightAndEachRemedyOnce(t *testing.T) {

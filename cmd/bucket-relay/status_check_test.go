@@ -16,17 +16,18 @@ import (
 
 func TestStatusCheck(t *testing.T) {
 	const (
-		ok      = `{"name":"n1","ready":true,"status":"ok"}`
-		waiting = `{"name":"n1","ready":true,"status":"waiting","why":"c1 is unreachable"}`
+		ok      = `{"problems":[]}`
+		waiting = `{"problems":[{"severity":"notice","kind":"node","name":"n1","status":"waiting","reason":"c1 is unreachable"}]}`
+		stuck   = `{"problems":[{"severity":"critical","kind":"node","name":"n1","status":"stuck","reason":"file a|b=1\nc","remedy":"rm a|b"}]}`
 		spools  = `{"spools":[{"name":"out","kind":"outbox","queued":3,"oldest_s":99999,"waiting":[{"reason":"filtered","files":1,"status":"ok","since":"2020-01-01T00:00:00Z"}]}]}`
 	)
 	queue := func(oldestS, lateS int) string {
 		return fmt.Sprintf(`{"queues":[{"spool":"out","queue":"a@c1","oldest_s":%d,"late_s":%d,"status":"waiting","reason":"c1 is unreachable","remedy":"start it"}]}`, oldestS, lateS)
 	}
 	for name, tc := range map[string]struct {
-		status, queues, warnAfter string
-		code                      int
-		want                      []string
+		problems, queues, warnAfter string
+		code                        int
+		want                        []string
 	}{
 		"filtered files are not late": {ok, `{}`, "15m", 0, []string{"BUCKET-RELAY OK - n1: 3 files queued | queued=3;;;0 oldest=0s;900;;0 dead=0;;;0"}},
 		"young backlog": {waiting, queue(900, 900), "15m", 0, []string{
@@ -35,13 +36,15 @@ func TestStatusCheck(t *testing.T) {
 		"old backlog": {waiting, queue(61, 61), "1m", 1, []string{
 			"BUCKET-RELAY WARNING - n1: a file has waited for 1m1s in the queue a@c1 of the outbox out: c1 is unreachable | queued=3;;;0 oldest=61s;60;;0 dead=0;;;0",
 			"remedy: start it"}},
-		"stuck, with a name that looks like output": {`{"name":"n1","status":"stuck","why":"file a|b=1\nc","remedy":"rm a|b"}`, queue(61, 61), "1m", 2, []string{
+		"stuck, with a name that looks like output": {stuck, queue(61, 61), "1m", 2, []string{
 			`BUCKET-RELAY CRITICAL - n1 is stuck: file a¦b=1\nc | queued=3;;;0 oldest=61s;60;;0 dead=0;;;0`, "remedy: rm a¦b"}},
 		"no token": {"401 no-token", `{}`, "1m", 3, []string{"BUCKET-RELAY UNKNOWN - the reason (no-token)", "remedy: " + credentials.TokenHint}},
 		"bad flag": {ok, `{}`, "soon", 3, []string{`BUCKET-RELAY UNKNOWN - --warn-after "soon": want a duration of at least 1s, such as 15m or 2d`}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFakeNode(t, map[string][]string{"GET /v1/status": {tc.status}, "GET /v1/spools": {spools}, "GET /v1/queues": {tc.queues}})
+			f := newFakeNode(t, map[string][]string{
+				"GET /v1/status": {`{"name":"n1"}`}, "GET /v1/problems": {tc.problems}, "GET /v1/spools": {spools}, "GET /v1/queues": {tc.queues},
+			})
 			f.runAt(t, "status", "--check", "--warn-after", tc.warnAfter).check(t, tc.code, tc.want...)
 		})
 	}

@@ -18,7 +18,7 @@ func TestStatusListsTheDirectories(t *testing.T) {
 		"GET /v1/status": {`{"ready":true}`},
 		"GET /v1/spools": {`{"spools":[` + copiedSpool + `,
 			{"kind":"outbox","path":"/out\n","clusters":["a","b","c","d"],"account":{"delivered":7,"failed":1}},
-			{"kind":"outbox","path":"/old","queued":2,"targets":[{"collector":"k1","cluster":"c"}]},
+			{"kind":"outbox","path":"/any","account":{"delivered":2},"targets":[{"collector":"k1","cluster":"c"}]},
 			{"kind":"outbox","path":"/closed","closed":true,"queued":1},
 			{"kind":"outbox","path":"/missing","state":"no disk"},
 			{"kind":"inbox","path":"/in","options":["replace"],"in_flight":1,"inbox":{"cluster":"prices","address":"hub:10100"}}]}`},
@@ -30,8 +30,8 @@ func TestStatusListsTheDirectories(t *testing.T) {
 		"         3 left out: 3 hidden (.env)",
 		`outbox   /out\n -> a, b, c and 1 more cluster`,
 		"         0 files to go, 1 failed; 7 delivered since the outbox was opened",
-		"outbox   /old -> c (1 inbox)",
-		"         2 files queued, 0 dead letters; the node is too old to count delivered and hidden files",
+		"outbox   /any -> c (1 inbox)",
+		"         0 files to go; 2 delivered since the outbox was opened",
 		"outbox   /closed",
 		"         closed with 1 unsent file",
 		"outbox   /missing",
@@ -101,7 +101,7 @@ func TestHubShowsTheAccountOfASite(t *testing.T) {
 
 func TestWaitFailsWithoutAFinalState(t *testing.T) {
 	for response, want := range map[string]string{
-		"404 not-found": "too old", `{"directories":[{"outcome":"pending"}]}`: "the node has stopped",
+		"404 not-found": "not-found", `{"directories":[{"outcome":"pending"}]}`: "the node has stopped",
 	} {
 		got := newFakeNode(t, map[string][]string{"GET /v1/spools": {`{}`}, "POST /v1/wait": {response}}).runAt(t, "wait", "--json")
 		got.checkStderr(t, want)

@@ -37,13 +37,3 @@ func TestTraceContinuesUntilItFindsTheFile(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
-
-func TestTraceSaysHowToSearchSubdirectories(t *testing.T) {
-	f := newFakeNode(t, map[string][]string{"GET /v1/trace": {`{}`}})
-	f.runAt(t, "trace", "a.csv").checkStderr(t, "with the pattern '*a.csv'")
-	for _, name := range []string{"*a.csv", "sub/a.csv"} {
-		if got := f.runAt(t, "trace", name); strings.Contains(got.err, "subdirectory") {
-			t.Errorf("%s: got %+v", name, got)
-		}
-	}
-}

@@ -52,5 +52,5 @@ func TestTraceExitCodesMatchGrep(t *testing.T) {
 	f.runAt(t, "trace", "").check(t, 2, "")
 	got = f.runAt(t, "trace", "a")
 	got.check(t, 2, "")
-	got.checkStderr(t, "older version")
+	got.checkStderr(t, "not-found")
 }

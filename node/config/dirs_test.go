@@ -153,7 +153,7 @@ func TestArchiveWithKeepNeedsADedicatedDirectory(t *testing.T) {
 	}
 	mustMkdir(t, filepath.Join(dir, "another", ".relay"))
 	checkOneProblem(t, dir, after("{ archive: another, keep: 30d }"), "it is an outbox or inbox, possibly of another node")
-	mustLoad(t, dir, "data_dir: data\n"+after("{ archive: data/history }")) // allowed without keep, as in earlier releases
+	mustLoad(t, dir, "data_dir: data\n"+after("{ archive: data/history }")) // allowed without keep
 	checkOneProblem(t, dir, "uploaders:\n"+
 		"  - { spool: out, nexthop: '\"c1\"', after: { archive: sent, keep: 30d } }\n"+
 		"  - { spool: out2, nexthop: '\"c1\"', after: { archive: sent } }\n", "set the same keep for both")

@@ -85,7 +85,7 @@ type Event struct {
 	TakenOver bool `json:"taken_over,omitempty"`
 	// Saved is Size minus the size of the patch, if a delivered file was sent as one.
 	Saved int64 `json:"saved,omitempty"`
-	// Until is the end of a gap. Version 0.4.0 omits it, and sets At to a time after the gap.
+	// Until is the end of a gap. An event of 0.4.0 lacks it, and its At is a time after the gap.
 	Until time.Time `json:"until,omitzero"`
 	// Taken is when the outbox claimed the file. It is zero for inbox events.
 	Taken    time.Time `json:"taken,omitzero"`

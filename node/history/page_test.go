@@ -71,7 +71,7 @@ func TestPageReportsEventsRemovedDuringTheListing(t *testing.T) {
 	}
 }
 
-// The segment has the form that version 0.3.0 writes, with a torn line and dropped events.
+// The segment has the form that version 0.3.0 wrote, with a torn line and dropped events.
 func TestSegmentOfAnEarlierReleaseIsListed(t *testing.T) {
 	dir := t.TempDir()
 	nodetest.MustWrite(t, filepath.Join(dir, "00000007.log"), `{"history":1}

@@ -153,7 +153,7 @@ func TestMemberAsksForTheReportAtOnce(t *testing.T) {
 	}
 }
 
-// Released sites shorten most lists of a report themselves, but not their addresses.
+// Sites shorten most lists of a report themselves, but not their addresses.
 func TestLongListsOfAReportAreShortened(t *testing.T) {
 	t.Parallel()
 	f, c := newFleet(t, "send:centre")

@@ -77,7 +77,7 @@ func (v View) Condition(c spool.Condition) spool.Condition {
 	switch {
 	case c.Detail == nil && v.source.isSite && !v.viewer.Place.Member: // the remedy may be the server's or the site's
 		return c
-	case c.Detail == nil && v.source.name != "": // a report omits a structure that exceeds its limits
+	case c.Detail == nil && v.source.name != "": // a stored report may have no structure
 		c.Detail = &message.Detail{Node: v.source.name, Site: v.source.isSite}
 	case c.Detail != nil && c.Detail.Site && v.source.isSite: // otherwise a member has observed it
 		c.Detail = new(v.source.ofSite(*c.Detail))

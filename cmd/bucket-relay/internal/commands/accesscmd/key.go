@@ -64,10 +64,11 @@ have the same single key.`,
 			return err
 		}
 		dependents, err := c.Node.KeyDependents(ctx)
-		if err != nil && !errors.Is(err, httpapi.ErrNotFound) { // the member has no network key
+		status := assess.KeyStatusOf(members, dependents)
+		mayLackKey := errors.Is(err, httpapi.ErrNotFound) && (len(status.Plain) > 0 || len(status.Keys) == 0)
+		if err != nil && !mayLackKey { // a member without a network key has no such list
 			return err
 		}
-		status := assess.KeyStatusOf(members, dependents)
 		return cli.FailUnless(status.Settled, cli.Show(c, status, nil, func(w io.Writer, s assess.KeyStatus) { printKeyStatus(c, w, s) }))
 	})
 }

@@ -59,7 +59,7 @@ type checked struct {
 type checkedBacklog struct {
 	httpapi.Backlog
 	WarnAfterS float64         `json:"warn_after_s"`
-	Cause      spool.Condition // the released form of the backlog's condition
+	Cause      spool.Condition // the backlog's condition
 
 	node string // the node that has the oldest file
 }
