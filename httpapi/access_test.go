@@ -44,7 +44,7 @@ func TestSecureDialHasADeadline(t *testing.T) {
 	}
 }
 
-// A member of version 0.6.0 costs a second connection, which takes long through a tunnel on a slow link.
+// A failed handshake may cost a second connection, which takes long through a tunnel on a slow link.
 func TestTimeoutsPauseDuringASecondDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transport := NewTransport(DialConfig{Access: Access{

@@ -1747,7 +1747,7 @@ components:
         node_name: { type: string, description: 'ignored' }
         collector_name: { type: string, description: 'ignored' }
     ConditionDetail:
-      description: 'The structure of a condition''s reason and remedy, or of one sentence, which is then the reason. Version 0.5.0 and older omit it.'
+      description: 'The structure of a condition''s reason and remedy, or of one sentence, which is then the reason.'
       type: object
       properties:
         node: { type: string, description: 'name of the node that has the problem, or has observed it' }

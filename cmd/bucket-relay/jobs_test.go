@@ -39,7 +39,7 @@ func TestStatusShowsTheFirstJobsOfEachDirectory(t *testing.T) {
 	for _, c := range []struct {
 		toGo, response string
 		rows           int
-	}{{"7", string(jobs), 5}, {"0", string(jobs), 0}, {"7", "404 not-found", 0}} {
+	}{{"7", string(jobs), 5}, {"0", string(jobs), 0}} {
 		f := newFakeNode(t, map[string][]string{
 			"GET /v1/status":   {`{"name":"n1","ready":true,"status":"ok"}`},
 			"GET /v1/problems": {`{"problems":[]}`},

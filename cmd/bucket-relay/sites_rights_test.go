@@ -15,7 +15,7 @@ func TestSitesSaysWhichSitesNeedAStep(t *testing.T) {
 		lags bool
 	}{
 		{httpapi.Site{}, "-", false},
-		{httpapi.Site{Verified: true}, "upgrade", false},
+		{httpapi.Site{Verified: true}, "pending", false},
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll}, "current", false},
 		{httpapi.Site{Rights: pending, Managed: httpapi.ManagedAll}, "pending", true},
 		{httpapi.Site{Rights: current, Managed: httpapi.ManagedAll, Unopened: []string{"send:a"}}, "pending", true},

@@ -40,9 +40,11 @@ func TestStatusListsTheDirectories(t *testing.T) {
 }
 
 func TestStatusWarnsOfMissingDirectories(t *testing.T) {
-	got := newFakeNode(t, map[string][]string{"GET /v1/status": {`{"ready":true,"warnings":["old"]}`}}).runAt(t, "status")
+	got := newFakeNode(t, map[string][]string{
+		"GET /v1/status": {`{"ready":true,"warnings":["old"]}`}, "GET /v1/problems": {"503 unavailable"},
+	}).runAt(t, "status")
 	got.check(t, 0, "ready    yes", "up for   0s", "warning  old")
-	got.checkStderr(t, "cannot list the directories")
+	got.checkStderr(t, "cannot list the directories", "cannot list the problems")
 }
 
 func TestStatusDoesNotRepeatItsOwnLines(t *testing.T) {

@@ -39,7 +39,8 @@ func TestRemediesAreWrappedOnlyOnATerminal(t *testing.T) {
 	remedy := strings.Repeat("repair it, ", 5) + command
 	fields := `"status":"stuck","remedy":"` + remedy + `"`
 	f := newFakeNode(t, map[string][]string{
-		"GET /v1/status": {`{` + fields + `}`}, "GET /v1/spools": {`{"spools":[{` + fields + `}]}`}, "GET /v1/health": {`{"problems":[{` + fields + `}]}`},
+		"GET /v1/status": {`{` + fields + `}`}, "GET /v1/spools": {`{"spools":[{` + fields + `}]}`}, "GET /v1/health": {`{}`},
+		"GET /v1/problems": {`{"problems":[{` + fields + `}]}`},
 	})
 	for _, name := range []string{"status", "spools", "health"} {
 		if got := f.runOnTerminal(t, name); strings.Contains(got, remedy) || !strings.Contains(got, command) {

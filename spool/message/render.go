@@ -6,8 +6,7 @@ import (
 	"strings"
 )
 
-// Detail is the structure of a condition's reason and remedy, or of one sentence, which is then the reason. Version
-// 0.5.0 and older omit it.
+// Detail is the structure of a condition's reason and remedy, or of one sentence, which is then the reason.
 type Detail struct {
 	Node  string `json:"node,omitempty"`  // name of the node that has the problem, or has observed it
 	Site  bool   `json:"site,omitempty"`  // that node is a site

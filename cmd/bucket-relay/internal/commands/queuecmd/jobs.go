@@ -2,7 +2,6 @@ package queuecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -39,9 +38,6 @@ scope admin, and 'each' on a site sends it only with --send-errors.
 			return cli.Usage(fmt.Errorf("--timeout: want a positive duration of at most %s", httpapi.MaxJobsTimeout))
 		}
 		list, err := c.Node.Jobs(ctx, *node, *timeout)
-		if errors.Is(err, httpapi.ErrNotFound) {
-			return fmt.Errorf("%w; this command needs a node of version 0.12.0 or later", err)
-		}
 		return cli.Show(c, list, err, printJobs)
 	})
 }

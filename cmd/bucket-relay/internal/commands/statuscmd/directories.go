@@ -3,7 +3,6 @@ package statuscmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -177,7 +176,7 @@ func addJobs(ctx context.Context, c *cli.Call, dirs []directoryStatus) {
 		return
 	}
 	list, err := c.Node.Jobs(ctx, "", httpapi.DefaultJobsTimeout)
-	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+	if err != nil {
 		fmt.Fprintln(c.Stderr, "warning: cannot list the running jobs: "+cli.Explain(err))
 	}
 	for i := range dirs {

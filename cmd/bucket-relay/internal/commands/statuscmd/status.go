@@ -115,7 +115,7 @@ type statusReport struct {
 func completeStatus(ctx context.Context, c *cli.Call, status httpapi.Status) statusReport {
 	r := statusReport{Status: status}
 	list, err := c.Node.Problems(ctx)
-	if err != nil && !errors.Is(err, httpapi.ErrNotFound) {
+	if err != nil {
 		fmt.Fprintln(c.Stderr, "warning: cannot list the problems: "+cli.Explain(err))
 	}
 	r.Problems = list.Problems
@@ -279,7 +279,7 @@ func (r statusReport) otherProblems() []httpapi.ListedProblem {
 	return slices.DeleteFunc(others, r.hasOwnLine)
 }
 
-// otherWarnings stands in for the list of a node that has none.
+// otherWarnings stands in for a list that could not be read.
 func (r statusReport) otherWarnings() (others []httpapi.ListedProblem) {
 	for _, text := range r.Warnings {
 		if text != r.Why && text != r.Why+"; "+r.Remedy {
