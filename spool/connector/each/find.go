@@ -33,7 +33,7 @@ func Find(inbox, name string) (found []Tried, err error) {
 	}
 	err = eachAttemptDir(d.each, func(sub disk.Dir, s backoffDir) error {
 		tree := disk.NewTree(sub)
-		_, err := tree.Stat(backoffPath(name)) // format version 1 uses this in try/ too
+		_, err := tree.Stat(backoffPath(name)) // an upload has this path in try/ too
 		if s.due == 0 && errors.Is(err, fs.ErrNotExist) {
 			_, err = tree.Stat(workPath(name))
 		}

@@ -143,21 +143,6 @@ func TestCommandThatRemovesItsWorkDirectoryIsPending(t *testing.T) {
 	w.awaitState(f, "failed: exit code 65")
 }
 
-// An older runner writes no note when it returns a file to the inbox and stops.
-func TestFileThatAnOlderRunnerReturnsDuringAQueryIsPending(t *testing.T) {
-	t.Parallel()
-	w := newFixture(t, "")
-	s, err := openStore(w.in, disk.Open)
-	mustSucceed(t, err, s.close())
-	f := w.track("a") // the inbox has just found the file absent
-	root, err := disk.Open(w.in)
-	mustSucceed(t, err)
-	if states, err := States(root, []Tracked{f}); err != nil || states[0].String() != "pending" {
-		t.Errorf("got %v, %v", states, err)
-	}
-	mustSucceed(t, root.Close())
-}
-
 func TestInputWhoseOutputHasFailedStaysFailedWithoutTheOutput(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, "cat")

@@ -149,7 +149,7 @@ func (r *runner) claimNew() (*input, error) {
 		in, err := r.ordered.claimNew()
 		if in != nil && r.cfg.BySender && r.ordered.senders[in.path] == "" {
 			r.reportOnce(fmt.Sprintf("the sender of %q is unknown, so it shares one ordering key with all such files; "+
-				"--by-sender needs a Linux file system with extended attributes, and a node later than version 0.4.0", in.path), "no sender")
+				"--by-sender needs a Linux file system with extended attributes", in.path), "no sender")
 		}
 		return in, err
 	}

@@ -185,7 +185,7 @@ func TestFilesThatAreDeletedByHandAreDiscarded(t *testing.T) {
 	}
 }
 
-func TestJournalOfAnOlderRunnerProcessesNothingUntilItHasNotes(t *testing.T) {
+func TestJournalWithoutNotesProcessesNothingUntilItHasThem(t *testing.T) {
 	t.Parallel()
 	w := newTrackingFixture(t, `case $RELAY_NAME in dead) exit 65;; done) exit;; esac; exit 1`)
 	w.cfg.seams.backoff = func(int) time.Duration { return longestBackoff }
@@ -207,7 +207,7 @@ func TestJournalOfAnOlderRunnerProcessesNothingUntilItHasNotes(t *testing.T) {
 	}
 }
 
-func TestEmptyJournalOfAnOlderRunnerMattersOnlyWhileItRuns(t *testing.T) {
+func TestEmptyJournalWithoutNotesMattersOnlyWhileItIsHeld(t *testing.T) {
 	t.Parallel()
 	w, f := newFixture(t, ""), Tracked{"a", spool.NewTrackingID(nil)}
 	w.wantState(f, "processed")

@@ -21,7 +21,6 @@ const (
 	wholeSuffix = ".whole" // a complete, durable output, whose input is done
 	pathSuffix  = ".path"  // holds an input's path that is too long to be part of the stem
 
-	// A runner of version 0.10.0 or earlier leaves names with these suffixes alone.
 	jobSuffix          = ".results"    // the directory in which a command writes its results
 	resultsPartSuffix  = ".collected"  // like partSuffix, for the results that are collected from there
 	resultsWholeSuffix = ".files"      // like wholeSuffix

@@ -25,7 +25,7 @@ type Tracked struct {
 // fails the whole call. States reads only the inbox's disk, so an outbox that hangs cannot delay it. It changes
 // nothing, and a final state that it returns is durable. It is safe for concurrent use, also while Run is active.
 func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err error) {
-	j := journalView{inbox: disk.NewTree(inbox)}
+	var j journalView
 	defer func() {
 		if err = errors.Join(err, j.close()); err != nil {
 			states = nil
@@ -50,11 +50,9 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 
 // journalView reads a journal for one call of States. A directory that does not exist is nil.
 type journalView struct {
-	inbox           *disk.Tree
 	tries           disk.Dir
 	firstTry, notes disk.Dir
 	opened          []disk.Dir
-	mayLackNotes    bool // the journal exists, and its status file does not end with allNotesByte
 	lacksNotes      bool // see Counts.WithoutNotes
 }
 
@@ -76,24 +74,11 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 	}
 	each := sub(sub(inbox, relayDir), journalDir)
 	if each != nil {
-		if err := j.checkNotes(each); err != nil {
-			return err
-		}
+		j.lacksNotes, err = lacksNotes(each)
 	}
 	j.tries = sub(each, tryDir)
 	j.firstTry = sub(j.tries, "1")
 	j.notes = sub(each, notesDir)
-	return err
-}
-
-// checkNotes finds out whether a runner that writes no notes has used the journal.
-func (j *journalView) checkNotes(each disk.Dir) error {
-	isComplete, err := hasAllNotes(each)
-	if err != nil || isComplete {
-		return err
-	}
-	j.mayLackNotes = true
-	j.lacksNotes, err = lacksNotes(each)
 	return err
 }
 
@@ -153,7 +138,6 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 	case n.kind == noteFailed:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(n.detail)}, nil
 	case isRunning, j.lacksNotes: // pending
-	case !found && j.mayLackNotes && j.isInInbox(f): // pending
 	case !found:
 		return spool.Processing{State: spool.ProcessingDone}, nil
 	case n.kind == noteLost:
@@ -164,15 +148,6 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 		return spool.Processing{State: spool.ProcessingDiscarded}, nil
 	}
 	return spool.Processing{State: spool.ProcessingPending}, nil
-}
-
-// isInInbox reports whether the file may be at its path again. An older runner returns files without a note.
-func (j *journalView) isInInbox(f Tracked) bool {
-	tag, err := readTag(j.inbox, f.Path)
-	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, spool.ErrUnsafe) && !errors.Is(err, spool.ErrNotRegular)
-	}
-	return spool.TrackingIDOf(tag) == f.ID
 }
 
 // isInFirstTry reports whether try/1 has an entry that may belong to the file. An empty work directory
@@ -222,7 +197,7 @@ func (j *journalView) noteOf(f Tracked) (n note, found bool, err error) {
 	return n, err == nil, err
 }
 
-// lacksNotes reports whether a runner that writes no notes is running, or has left files in the journal.
+// lacksNotes reports whether a journal is in use, although no runner has confirmed its notes.
 func lacksNotes(each disk.Dir) (bool, error) {
 	if complete, err := hasAllNotes(each); complete || err != nil {
 		return false, err

@@ -25,7 +25,7 @@ const (
 	// maxLineBytes bounds the reason and the remedy, so that both fit with the cause.
 	maxLineBytes = statusBytes/2 - 32
 	// allNotesByte is the last byte of the status file if every tracked file in the journal has its note. A
-	// runner of version 0.4.0 writes no notes and overwrites the byte. Nodes of that version ignore white space.
+	// journal of version 0.4.0 or earlier lacks it until a runner has added the notes.
 	allNotesByte = '\t'
 )
 
@@ -164,7 +164,7 @@ type Tally struct {
 	Dropped    int64  `json:"dropped,omitempty"`     // the finished files that had no output; see [EmptyDrop]
 	LastFailed bool   `json:"last_failed,omitempty"` // the latest attempt has failed
 	Streak     Streak `json:"streak,omitzero"`
-	Slots      int    `json:"slots,omitempty"` // Config.Parallel; a runner of version 0.10.0 does not state it
+	Slots      int    `json:"slots,omitempty"` // Config.Parallel
 	// SendsErrors is [Config.SendErrors].
 	SendsErrors bool `json:"sends_errors,omitempty"`
 	// HasEnded is set if the last runner was no service, and has ended on request. It may be scheduled to run again.
@@ -183,7 +183,7 @@ type Tally struct {
 // Serving says whether an inbox has a runner. The zero value describes an inbox that never had one.
 type Serving struct {
 	IsRunning bool
-	// IsExpected is set from the start of a runner until [Retire]. A runner of version 0.9.0 or earlier does not set it.
+	// IsExpected is set from the start of a runner until [Retire].
 	IsExpected bool
 	Tally
 }

@@ -232,9 +232,7 @@ func readID(each disk.Dir) (id spool.SpoolID, current bool, err error) {
 	return id, false, fmt.Errorf("%s/%s has a format that this version of bucket-relay does not support: %.60q", each.Path(), idFile, text)
 }
 
-// loadID returns the ID of a locked journal, creating it if necessary. It raises the format
-// version before any work directory exists, because bucket-relay 0.3.0 would mistake a work
-// directory for an input. That version refuses a journal with a higher format version.
+// loadID returns the ID of a locked journal, creating it if necessary. It raises the format version.
 func loadID(each disk.Dir) (spool.SpoolID, error) {
 	id, current, err := readID(each)
 	if errors.Is(err, fs.ErrNotExist) {

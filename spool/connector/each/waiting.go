@@ -182,7 +182,7 @@ func (c *chain) search(ctx context.Context, f followed) (finding, error) {
 	}
 	return finding{
 		reason: "the outbox no longer has the output, but a backup or an archive has a hard link to it",
-		remedy: "delete that link, and upgrade a node of version 0.4.0 or earlier; list the links with: find / -samefile " + filepath.Join(outbox, linkPath),
+		remedy: "delete that link; list the links with: find / -samefile " + filepath.Join(outbox, linkPath),
 	}, nil
 }
 

@@ -34,8 +34,8 @@ type Counts struct {
 	Retries RetryStatus       // the files that the running process will retry
 	Chain   ChainStatus       // the outputs that the running process follows, cannot protect or has found
 	Unsent  UnsentResults     // the results that the running process has seen stay in their outbox
-	// WithoutNotes is set if a process of version 0.4.0 or earlier is running or has left files in the journal. It writes no
-	// notes, so [States] reports no file as processed until a later version has started.
+	// WithoutNotes is set until a runner has added the notes that a journal of version 0.4.0 or earlier lacks. [States]
+	// reports no file as processed meanwhile.
 	WithoutNotes bool
 }
 

@@ -72,7 +72,7 @@ func TestLikelyMistakesWithTheResultAreNamed(t *testing.T) {
 		}
 	}
 	if (Line{Words: []string{"jq", "{result} | tostring"}}).HasStrayResult() {
-		t.Error("work --stdout would reject a filter that version 0.11.0 has run")
+		t.Error("work --stdout would reject a valid filter")
 	}
 	code := Line{Words: []string{"python3", "-c", "print(f'{result}')"}}
 	if found := code.Warnings(); found != nil {
