@@ -129,7 +129,7 @@ type Receipt struct {
 	// therefore dropped its record of the item, and knows only the id.
 	Settled bool `json:"settled,omitempty"`
 	// Superseded reports that the inbox replaces files, and has kept another version instead of this item. Either
-	// Harmless or Winner is then set. An inbox up to version 0.8.0 sets neither, and omits Superseded in a repeated receipt.
+	// Harmless or Winner is then set.
 	Superseded bool `json:"superseded,omitempty"`
 	// Harmless reports that the kept version comes from the item's own outbox, or has the item's content.
 	Harmless bool `json:"harmless,omitempty"`

@@ -43,7 +43,7 @@ func (s Status) severity() int {
 // Change Reason and Remedy only with SetReason and SetRemedy, which keep Detail in agreement with them.
 type Condition struct {
 	Status Status    `json:"status"`
-	Code   Code      `json:"reason_code,omitempty"` // empty if the Condition is healthy, and often for older nodes
+	Code   Code      `json:"reason_code,omitempty"` // empty if the Condition is healthy
 	Reason string    `json:"reason,omitempty"`      // what is wrong and why
 	Remedy string    `json:"remedy,omitempty"`      // what an operator can do; required if Status is StatusStuck
 	Since  time.Time `json:"since,omitzero"`        // when the problem began; zero if the source does not know

@@ -250,10 +250,9 @@ func IsExecutable(mode fs.FileMode) bool { return mode&0o100 != 0 }
 // Depth returns the number of directories in a path. A last component counts only if a slash follows it.
 func Depth(path string) int { return strings.Count(path, "/") }
 
-// IsBasicName reports whether a name or path that passes CheckPath is "basic": versions 0.2.0 and
-// 0.3.0 accept its length and characters too. Those versions reject direction marks and names of
-// more than 200 bytes. In a path with directories, a percent sign counts as two bytes toward that
-// limit.
+// IsBasicName reports whether a name or path that passes CheckPath is "basic": it has no direction marks and at most
+// 200 bytes. In a path with directories, a percent sign counts as two bytes toward that limit. A Node.js collector gets only
+// basic names.
 func IsBasicName(path string) bool {
 	return basicSize(path) <= maxBasicBytes && !strings.ContainsFunc(path, isDirectionMark)
 }

@@ -59,7 +59,7 @@ func matchesGlob(glob, name string) bool {
 //   - A set may have the classes of POSIX, which cover ASCII: [[:digit:]].
 //   - A pattern that ends with a slash also matches everything below the directories that it matches: logs/.
 //
-// Commands keep ParsePattern, because released versions accept these forms there with other meanings.
+// Commands keep ParsePattern, in which these forms have other meanings.
 func ParseSelector(text string) (Pattern, error) {
 	p, err := ParsePattern(text)
 	if err != nil {

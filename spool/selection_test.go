@@ -51,8 +51,7 @@ func TestSelectorForms(t *testing.T) {
 	})
 }
 
-// The results are those of version 0.8.0. Its settings rejected a leading slash, ** and a directory in match. A class
-// in a set is the only form whose meaning has changed.
+// Stored settings have these patterns, so their results must not change.
 func TestReleasedPatternsKeepTheirMeaning(t *testing.T) {
 	inSettings := map[string]string{
 		".aws/credentials": ".aws/credentials -alice/.aws/credentials",

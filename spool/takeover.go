@@ -92,7 +92,7 @@ type Matches struct {
 	Files   []Match `json:"files,omitempty"`
 	// Replaces reports, in a verification, that a delivery would replace a file that differs.
 	Replaces bool `json:"replaces,omitempty"`
-	// BySender reports, in a verification, that each sender has its own directory. Version 0.9.0 never sets it.
+	// BySender reports, in a verification, that each sender has its own directory.
 	BySender bool `json:"by_sender,omitempty"`
 	// Refusal is set if the inbox cannot verify files. Files is then empty.
 	Refusal Refusal `json:"obstacle,omitempty"`

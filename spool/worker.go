@@ -9,7 +9,7 @@ import (
 // their sender may withdraw.
 type Load struct {
 	// Unread counts the files in the inbox, and Running the attempts. A consumer other than 'each' is assumed to be
-	// running one of the files in the inbox. Version 0.10.0 counts only first attempts.
+	// running one of the files in the inbox.
 	Unread, Running int
 	// Slots is the most attempts that the consumer runs at a time, or 0 if that is unknown. The free slots are Slots minus Running.
 	Slots int
@@ -25,7 +25,7 @@ type Load struct {
 	// Receiving counts the uploads in flight, and for the command work also the jobs whose results have reached no inbox.
 	// It is 0 without a Limit.
 	Receiving int
-	// Tries is the flag --tries of the command work. It is 0 for any other worker, and for version 0.11.0.
+	// Tries is the flag --tries of the command work. It is 0 for any other worker.
 	Tries int
 	// Asking counts the jobs that wait for a query from their sender. It is 0 without Tries.
 	Asking int
@@ -89,7 +89,7 @@ type WorkerReport struct {
 }
 
 // The actions by which a sender follows its files at any inbox with `acknowledge: processed`, even if the inbox is no
-// worker. Version 0.10.0 offers none of them. Their values appear in the file protocol.
+// worker. Their values appear in the file protocol.
 const (
 	// JobExplain changes nothing, and also reports why files have failed.
 	JobExplain WorkerAction = "explain"
@@ -102,7 +102,7 @@ const (
 	JobCancel WorkerAction = "cancel"
 )
 
-// The actions for running jobs. Any inbox with `acknowledge: processed` offers them, unless it has version 0.11.0 or earlier.
+// The actions for running jobs. Any inbox with `acknowledge: processed` offers them.
 const (
 	// JobWatch reports the attempts of jobs to an operator. It changes nothing: unlike a query, it neither renews a lease
 	// nor shows the worker that the sender has recorded an outcome.

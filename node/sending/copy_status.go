@@ -202,7 +202,7 @@ func acceptRemedy(targets []string) message.Text {
 	cluster, id, _ := outbox.CutQueueName(targets[0])
 	add := message.AddAtCollector(id, cluster+",tree")
 	if id == "" || len(targets) > 1 {
-		return message.Format("for the whole tree, run %s on the node of each inbox that lacks the option; that needs version 0.8.0 or later", add.Mention())
+		return message.Format("for the whole tree, run %s on the node of each inbox that lacks the option", add.Mention())
 	}
-	return message.Format("for the whole tree, run %s; that needs version 0.8.0 or later", add)
+	return message.Format("for the whole tree, run %s", add)
 }

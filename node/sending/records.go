@@ -30,8 +30,8 @@ import (
 //
 // If the outbox then leaves the configuration, /srv/out.old is orphaned, and gets an entry in outboxes.json as well.
 //
-// The state of a directory is not stored, because it follows from the records and the configuration. Earlier releases
-// read the same files, so their formats must not change; see "Directories" in node/DESIGN.md.
+// The state of a directory is not stored, because it follows from the records and the configuration. The files of
+// every release must open; see "Directories" in node/DESIGN.md.
 
 // recordFiles are the three files.
 type recordFiles struct {

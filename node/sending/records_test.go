@@ -28,7 +28,7 @@ var releasedFiles = map[string]string{
 		"/out":{"files":5,"example":"a.csv","place":"ext4:2:/out","hidden":true,"oldest":7,"abandoned":"1:3"}}}`,
 }
 
-func TestReleasedStateFilesSurviveAnUpgradeAndADowngrade(t *testing.T) {
+func TestReleasedStateFilesAreKeptWhole(t *testing.T) {
 	t.Parallel()
 	must := func(err error) {
 		t.Helper()

@@ -36,8 +36,7 @@ type Activity struct {
 	CaughtUp time.Time `json:"caught_up,omitzero"`
 }
 
-// ReadActivity returns the Activity of the process that holds a directory. It is zero if there is no such process,
-// or if that process has version 0.5.0 or earlier.
+// ReadActivity returns the Activity of the process that holds a directory. It is zero if there is no such process.
 func ReadActivity(dir disk.Dir) (Activity, error) {
 	a, ok, err := ReadReport[Activity](dir, ActivityName)
 	if !ok && err == nil { // it may have been overwritten during the read

@@ -16,8 +16,7 @@ type Resend struct {
 	// Selects is called for each file that some of these targets are not still due to get. At is when its version was found.
 	Selects func(outbox.Archived) bool
 	DryRun  bool
-	// Wins makes each file replace the version of any other outbox, if it arrives within [outbox.ConflictTime]. An inbox
-	// up to version 0.8.0 ignores it.
+	// Wins makes each file replace the version of any other outbox, if it arrives within [outbox.ConflictTime].
 	Wins bool
 
 	completes func(name string) bool // reports that no other target lacks a selected file; may be nil

@@ -37,7 +37,7 @@ func (g Grant) feedID() ledger.FeedID {
 
 // Inbox describes an inbox that replaces files.
 type Inbox struct {
-	ID        string // changes with its disk; an older node states only a prefix
+	ID        string // changes with its disk; the ledger may have stored only a prefix
 	Rollbacks int64  // from its [spool.Tally]
 }
 

@@ -180,7 +180,7 @@
 //	         job path  → version        lists a result
 //	results  path      → resultRecord
 //
-// Only an inbox with [Config.AcknowledgeProcessed] writes location and processed. Version 0.5.0 ignores both.
+// Only an inbox with [Config.AcknowledgeProcessed] writes location and processed.
 //
 // A watermark (bucket marks) replaces all rows of its epoch up to seq. The sender has reported
 // those items as settled, so their rows are dropped and the watermark identifies late duplicates.

@@ -27,7 +27,7 @@ import (
 // Bindings never expire, so only an upload or a stored tally creates one. A crash before the next transaction loses a
 // new binding.
 
-// bucketOwners is created with its first entry. Versions up to 0.5.0 ignore it.
+// bucketOwners is created with its first entry.
 var bucketOwners = []byte("owners")
 
 // The names of owners whose credentials have no name. No site's name begins with an underscore.

@@ -38,7 +38,7 @@ func (in *Inbox) AcknowledgesProcessed() bool { return in.cfg.AcknowledgeProcess
 func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
 	states, err := in.exactStates(keys)
 	for i := range states {
-		if states[i].State.Withdrawn() { // an older sender does not know these states, and the file will return
+		if states[i].State.Withdrawn() { // the file will return
 			states[i].State = spool.ProcessingPending
 		}
 	}

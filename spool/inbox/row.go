@@ -180,12 +180,11 @@ type row struct {
 	supersession
 }
 
-// inOrderByte marks the row of an item from an outbox as inOrder. It is the byte after the texts,
-// which versions up to 0.3.0 do not read.
+// inOrderByte marks the row of an item from an outbox as inOrder. It is the byte after the texts.
 const inOrderByte = 2
 
 // scopeAware marks the row of a foreign key as written by a version that distinguishes senders. It
-// is the byte after the texts. Versions up to 0.3.0 neither write nor read it, so a row without
+// is the byte after the texts. Versions up to 0.3.0 did not write it, so a row without
 // it has ownerUnknown set.
 const scopeAware = 1
 

@@ -13,7 +13,7 @@ import (
 
 var testSender = spool.Sender{Proof: spool.ProofToken, Token: "0123456789abcdef", Name: "shop", Node: "n"}
 
-func TestProvenanceFollowsTheFlagsOfEarlierVersions(t *testing.T) {
+func TestProvenanceFollowsTheFlags(t *testing.T) {
 	for _, r := range []row{{key: mustKey(t, testID(1))}, {key: mustKey(t, testID(1)), inOrder: true}, {key: mustKey(t, "foreign")}, {key: mustKey(t, "")}} {
 		r.name, r.publishedAs = "a", "a"
 		old := r.encode()
@@ -23,7 +23,7 @@ func TestProvenanceFollowsTheFlagsOfEarlierVersions(t *testing.T) {
 			t.Errorf("got %+v, %v; want %+v", got, err, r)
 		}
 		if !strings.HasPrefix(string(r.encode()), string(old[:len(old)-crcBytes])) {
-			t.Errorf("%s: an earlier version would read other fields", r.key)
+			t.Errorf("%s: the provenance has changed the fields before it", r.key)
 		}
 	}
 }

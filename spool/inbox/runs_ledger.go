@@ -18,7 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The buckets of the option results. Each is created with its first entry, and versions up to 0.11.0 ignore them. The
+// The buckets of the option results. Each is created with its first entry. The
 // package comment describes their keys.
 var (
 	bucketRuns    = []byte("runs")    // runRecord

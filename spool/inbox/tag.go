@@ -36,7 +36,7 @@ type tagStore struct {
 //
 //	go test -run '^$' -bench TrackedBatch ./spool/inbox
 //
-// A shorter id would not make the tag fit, because earlier releases must be able to read the other lines. Other inboxes
+// A shorter id would not make the tag fit, because the other lines need the space. Other inboxes
 // store only the id of an output, because that block would make batches of small files take a quarter longer.
 func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops

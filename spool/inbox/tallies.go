@@ -13,7 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// bucketTallies is created with its first entry. Versions up to 0.7.0 ignore it.
+// bucketTallies is created with its first entry.
 var bucketTallies = []byte("tallies")
 
 // tallies holds the durable tally of each outbox that states one. A read of the ledger could see a commit that is not

@@ -211,8 +211,8 @@ func (t *tagStore) checkVersion(s *staging) error {
 	return errSuperseded
 }
 
-// A superseded item gets a row and a receipt, as if it had arrived just before the version that stays. Ordered queues,
-// retained files and older senders therefore need no further outcome. Its S6 has two steps: commit the row with its
+// A superseded item gets a row and a receipt, as if it had arrived just before the version that stays. Ordered queues
+// and retained files therefore need no further outcome. Its S6 has two steps: commit the row with its
 // supersession, and remove the stage file. A repeated receipt therefore equals the first one, even after a crash.
 
 // supersession says that the inbox has kept another version instead of an item. It is zero for a published item.
@@ -221,7 +221,7 @@ type supersession struct {
 	winner       string // as in spool.Receipt
 }
 
-// supersessionByte precedes the supersession in a row. Versions up to 0.8.0 ignore it and the bytes after it.
+// supersessionByte precedes the supersession in a row.
 const supersessionByte = 4
 
 func (s supersession) appendTo(b []byte) []byte {

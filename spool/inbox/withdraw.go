@@ -10,9 +10,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// A withdrawn file has been renamed from the inbox back to stage/, and keeps its DELIVERED row. Earlier releases publish
-// such a file again when they start, so a downgrade cannot make it look processed. The protocol and its crash table are
-// in node/sending/delivery/balance/DESIGN.md.
+// A withdrawn file has been renamed from the inbox back to stage/, and keeps its DELIVERED row. The protocol and its
+// crash table are in node/sending/delivery/balance/DESIGN.md.
 
 // errJournal is returned when the consumer's journal cannot be read. No file has changed, so the inbox stays available.
 var errJournal = errors.New("cannot determine which files the consumer has begun")
@@ -245,7 +244,7 @@ func (in *Inbox) withdrawOne(r row, path string, mayBeRead bool) (isWithdrawn bo
 	if wasUnread := path == r.publishedAs; wasUnread {
 		in.counts.withdrawn.Add(1)
 	}
-	_ = in.withStageFile(r, in.flagAsDuplicate) // only for an earlier release; restoreOne repeats it
+	_ = in.withStageFile(r, in.flagAsDuplicate) // for a recovery without the option worker; restoreOne repeats it
 	return true, nil
 }
 

@@ -49,7 +49,7 @@ func wantFlagged(t *testing.T, in *Inbox, name string) {
 func TestRemovedFileIsForgottenAndMayArriveAgain(t *testing.T) {
 	var removed []Publication
 	in, dir := mustWithdrawnFile(t, func(c *Config) { c.Removed = func(all []Publication) { removed = append(removed, all...) } })
-	wantStates(t, in, "for an older sender", "pending", testID(1))
+	wantStates(t, in, "in a plain query", "pending", testID(1))
 	mustPut(t, in, testID(2), "unread", "two")
 	mustPut(t, in, testID(3), "done", "three")
 	mustPut(t, in, "their key", "foreign", "four")

@@ -2,7 +2,6 @@ package outbox
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -89,8 +88,6 @@ func (o *Outbox) loadConflicts() error {
 }
 
 // Record applies the receipt of a version. It returns the winner if the version has lost, and whether that is a new loss.
-// An inbox up to version 0.8.0 does not say whose version it has kept. The winner is then [spool.UnknownSender], unless
-// the outbox remembers that it has delivered a later version.
 func (c *Conflicts) Record(v Offered, r spool.Receipt) (winner string, isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,14 +101,13 @@ func (c *Conflicts) Record(v Offered, r spool.Receipt) (winner string, isNew boo
 	case isOvertaken:
 		return r.Winner, false
 	case r.Superseded && !r.Harmless:
-		winner = cmp.Or(r.Winner, spool.UnknownSender)
-		loss := Loss{Name: v.Name, Queue: v.Queue, Winner: winner, SHA256: r.SHA256, Position: v.Position, At: time.Now()}
-		return winner, c.loseLocked(loss, r.Size)
+		loss := Loss{Name: v.Name, Queue: v.Queue, Winner: r.Winner, SHA256: r.SHA256, Position: v.Position, At: time.Now()}
+		return r.Winner, c.loseLocked(loss, r.Size)
 	}
 	*recent = recentDelivery{hash, v.Position}
 	for _, l := range c.losses[v.Name] {
 		order := v.Position.Compare(l.Position)
-		isRepeated := order == 0 && r.Duplicate // an inbox up to version 0.8.0 repeats a receipt without Superseded
+		isRepeated := order == 0 && r.Duplicate // a ledger row of version 0.8.0 or earlier lacks Superseded
 		if l.Queue == v.Queue && order >= 0 && !isRepeated {
 			c.endLocked(l)
 			break
@@ -276,7 +272,7 @@ func (c *Conflicts) snapshot() (lines []conflictLine) {
 }
 
 // conflictsName is the file in .relay that stores the Conflicts, with one conflictLine in JSON on each line. It exists
-// only after the first conflict. Versions up to 0.8.0 ignore it.
+// only after the first conflict.
 const conflictsName = "conflicts"
 
 // minConflictLines is the number of lines that may be appended to the file before it is rewritten.

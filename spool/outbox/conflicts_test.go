@@ -37,23 +37,20 @@ func TestLossLastsUntilALaterVersionIsDelivered(t *testing.T) {
 		spool.Receipt
 	}
 	lost := receipt{"c@x", 2, lostToNorth}
-	ofOlderInbox := spool.Receipt{Superseded: true}
 	for what, c := range map[string]struct {
 		receipts []receipt
 		want     string
 	}{
-		"lost":                       {[]receipt{lost}, "north:1"},
-		"lost at two inboxes":        {[]receipt{lost, {"c@y", 2, lostToNorth}}, "north:1"},
-		"later version":              {[]receipt{lost, {"c@x", 3, spool.Receipt{}}}, ""},
-		"later identical version":    {[]receipt{lost, {"c@x", 3, spool.Receipt{Superseded: true, Harmless: true}}}, ""},
-		"resent":                     {[]receipt{lost, {"c@x", 2, spool.Receipt{}}}, ""},
-		"later version elsewhere":    {[]receipt{lost, {"c@y", 3, spool.Receipt{}}}, "north:1"},
-		"earlier version":            {[]receipt{lost, {"c@x", 1, spool.Receipt{}}}, "north:1"},
-		"earlier loss":               {[]receipt{lost, {"c@x", 1, lostToNorth}, {"c@x", 1, spool.Receipt{}}}, "north:1"},
-		"late receipt":               {[]receipt{{"c@x", 3, spool.Receipt{}}, lost}, ""},
-		"older inbox":                {[]receipt{{"c@x", 2, ofOlderInbox}}, "_unknown:1"},
-		"older inbox, own version":   {[]receipt{{"c@x", 3, spool.Receipt{}}, {"c@x", 2, ofOlderInbox}}, ""},
-		"older inbox, repeated once": {[]receipt{{"c@x", 2, ofOlderInbox}, {"c@x", 2, spool.Receipt{Duplicate: true}}}, "_unknown:1"},
+		"lost":                     {[]receipt{lost}, "north:1"},
+		"lost at two inboxes":      {[]receipt{lost, {"c@y", 2, lostToNorth}}, "north:1"},
+		"later version":            {[]receipt{lost, {"c@x", 3, spool.Receipt{}}}, ""},
+		"later identical version":  {[]receipt{lost, {"c@x", 3, spool.Receipt{Superseded: true, Harmless: true}}}, ""},
+		"resent":                   {[]receipt{lost, {"c@x", 2, spool.Receipt{}}}, ""},
+		"later version elsewhere":  {[]receipt{lost, {"c@y", 3, spool.Receipt{}}}, "north:1"},
+		"earlier version":          {[]receipt{lost, {"c@x", 1, spool.Receipt{}}}, "north:1"},
+		"earlier loss":             {[]receipt{lost, {"c@x", 1, lostToNorth}, {"c@x", 1, spool.Receipt{}}}, "north:1"},
+		"late receipt":             {[]receipt{{"c@x", 3, spool.Receipt{}}, lost}, ""},
+		"repeated from an old row": {[]receipt{lost, {"c@x", 2, spool.Receipt{Duplicate: true}}}, "north:1"},
 	} {
 		d := newOutboxDir(t)
 		o := d.mustOpen()

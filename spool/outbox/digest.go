@@ -36,8 +36,7 @@ const digestsName = "digests"
 //
 //	SHA-256 (32 bytes) | mtime in nanoseconds, or size (8 bytes, big endian) | CRC-32C of both (first 3 bytes)
 //
-// A receipt has the complement of the CRC, so that damage cannot change the kind. Older releases replace a
-// receipt with a seal.
+// A receipt has the complement of the CRC, so that damage cannot change the kind.
 //
 // It is the target of a symbolic link. Its 59 bytes fit into an ext4 inode, so a record needs no
 // block. Where the file system has no symbolic links, it is the content of a regular file.
@@ -292,8 +291,8 @@ func (s *digestStore) remove(ids ...digestID) {
 	})
 }
 
-// removeOrphans removes records of earlier runs that have no file. A crash, an older release or
-// an operator can leave such records.
+// removeOrphans removes records of earlier runs that have no file. A crash or an operator
+// can leave such records.
 func (s *digestStore) removeOrphans(ctx context.Context, queues, dead *queueSet) error {
 	return ignoreNotExist(s.withDir(false, func(d disk.Dir) error {
 		used, err := s.usedNames(ctx, queues, dead)

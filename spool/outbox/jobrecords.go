@@ -16,7 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
-// The outbox stores two kinds of record about jobs, whose content belongs to its caller. Older releases ignore them.
+// The outbox stores two kinds of record about jobs, whose content belongs to its caller.
 //
 //	jobs/<name as in first-ids/>           follows its file through moves, and is removed with it
 //	deletions/<hash of the queue's name>   what a collector has yet to delete; outlasts the queue

@@ -22,7 +22,7 @@ import (
 //
 //	1 <seq, hex> <CRC-32C of the two fields before it, 8 hex digits>
 //
-// The file is replaced atomically. Older releases ignore the directory.
+// The file is replaced atomically.
 const retainedName = "retained"
 
 // movedName is a directory like retainedName. Its bounds cover the retained files that may have moved between workers.

@@ -54,8 +54,8 @@ func differingRemedy(it outbox.Item) string {
 
 // examineDiffering gives each differing copy among the request's files a *differingError as its result.
 //
-// A file without a stored receipt can differ too, if an earlier run stopped before it had stored the receipt or was
-// an older release. The collector then rejects the file, because it has other content under that id. Such a file
+// A file without a stored receipt can differ too, if an earlier run stopped before it had stored the receipt, or
+// stored no receipts. The collector then rejects the file, because it has other content under that id. Such a file
 // keeps its result, and is sent as a new file, only if a late writer is the likely cause: the collector issues final
 // receipts, and the file is not empty.
 func (r *request) examineDiffering() {

@@ -42,7 +42,7 @@ func (b *fixture) rewrite(name, content string, shift time.Duration) {
 	}
 }
 
-// restartWithoutReceipts restarts the uploader as if the last run had stored no receipts, like release 0.5.0.
+// restartWithoutReceipts restarts the uploader as if the last run had stored no receipts.
 func (b *retainFixture) restartWithoutReceipts() {
 	b.t.Helper()
 	b.stop()

@@ -399,9 +399,6 @@ func (q *queue) receipts() receiptKind {
 	return q.collector.receipts
 }
 
-// inboxOption is an option of an inbox, and the first release that has it.
-type inboxOption struct{ name, release string }
-
 // unprotected returns [Retained.Unprotected] for a queue. It is empty until the collector has issued a receipt.
 func (r *router) unprotected(q *queue) message.Text {
 	kind := q.receipts()
@@ -410,16 +407,16 @@ func (r *router) unprotected(q *queue) message.Text {
 	if kind == noReceipt || clusterRetainsNothing {
 		return nil
 	}
-	missing := inboxOption{name: "processed", release: "0.5.0"}
+	missing := "processed"
 	if slices.ContainsFunc(r.listed[q.cluster], func(other *queue) bool { return other.worker.isWorker() }) {
-		missing = inboxOption{name: "worker", release: "0.10.0"}
+		missing = "worker"
 	}
 	return q.unprotected(kind, r.RetainingHere[q.id], missing)
 }
 
 // unprotected is [router.unprotected] for a queue whose cluster retains files. kind describes the collector's last
 // receipt, and isHere says that the collector runs on this node. option makes an inbox like the others of its cluster.
-func (q *queue) unprotected(kind receiptKind, isHere bool, option inboxOption) message.Text {
+func (q *queue) unprotected(kind receiptKind, isHere bool, option string) message.Text {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	name := diagnosis{q: q}.collector()
@@ -433,10 +430,10 @@ func (q *queue) unprotected(kind receiptKind, isHere bool, option inboxOption) m
 		if node := q.nodeNameLocked(); node != "" {
 			site = message.Site(node)
 		}
-		setting := string(q.cluster) + "," + option.name
+		setting := string(q.cluster) + "," + option
 		return message.Format("%s does not acknowledge processed files, unlike other inboxes of its cluster; run %s, "+
-			"or for a site run %s; its node needs release %s", name, message.AddAtCollector(q.id, setting),
-			message.RunOnMember("sites set", site).With("--collect", message.Word(setting)), option.release)
+			"or for a site run %s", name, message.AddAtCollector(q.id, setting),
+			message.RunOnMember("sites set", site).With("--collect", message.Word(setting)))
 	case q.env.cfg.MaxAge > 0:
 		return message.Of("the outbox has max_age, so it deletes each file at its receipt")
 	case isHere:

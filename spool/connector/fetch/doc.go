@@ -60,8 +60,8 @@
 //
 // A line of the ledger replaces the earlier lines of its name. The state is published, skipped, removed or forgotten.
 // The ending "2 0 0 0" marks an SFTP download that no listing has shown since.
-// missed is true if the last complete listing lacked the name. The fields of version 2 are omitted if they are all 0, and
-// earlier releases ignore them. They are the times at which the version was first listed after its download and at which its
+// missed is true if the last complete listing lacked the name. The fields of version 2 are omitted if they are all 0.
+// They are the times at which the version was first listed after its download and at which its
 // name was found to be absent, and the seconds by which its time has shifted.
 //
 // # Publishing a batch
