@@ -207,9 +207,11 @@ func (c *conversion) open(names ...string) (disk.Dir, error) {
 
 // target returns the directory of a queue, or of its dead letters, and creates it if necessary.
 func (c *conversion) target(e *oldEntry, queue string) (disk.Dir, error) {
-	set, key := c.queues, path.Join(queuesName, queue)
+	set := c.queues
+	key := path.Join(queuesName, queue)
 	if e.reason != nil {
-		set, key = c.dead, path.Join(deadName, queue)
+		set = c.dead
+		key = path.Join(deadName, queue)
 	}
 	if d := c.opened[key]; d != nil {
 		return d, nil

@@ -10,7 +10,8 @@ import (
 
 // removeRemnants performs V1. Remnants would distort the link counts, and the table may have named other collectors then.
 func (c *conversion) removeRemnants() error {
-	claims, letters := map[fileKey]bool{}, map[fileKey]bool{}
+	claims := map[fileKey]bool{}
+	letters := map[fileKey]bool{}
 	for _, e := range c.files {
 		id := e.sharedID()
 		if e.reason == nil {

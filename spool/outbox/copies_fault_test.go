@@ -168,6 +168,27 @@ func TestOneOfSeveralCopiesIsUnpacked(t *testing.T) {
 	m.wantNames("below .relay", m.leftovers(), "f")
 }
 
+// A power cut could otherwise leave a file in shared/ without its queue links.
+func TestOldFileMovesAfterItsQueuesAreDurable(t *testing.T) {
+	m := newSimulation(t, 0)
+	m.writeV1Outbox()
+	m.must(m.open())
+	defer m.close()
+	isSynced := map[string]bool{}
+	for _, op := range m.disk.Ops() {
+		if op.Kind == "rename" && strings.HasSuffix(op.Name, ".c1") {
+			for _, id := range clusterMembers["all"] {
+				want(t, "the queue of "+id+" is synced", isSynced[QueueName("all", id)], true)
+			}
+			return
+		}
+		if op.Kind == "dirsync" {
+			isSynced[filepath.Base(op.Dir)] = true
+		}
+	}
+	t.Error("the claim was not moved")
+}
+
 // A file in shared/ without a plan or a queue link would be lost.
 func TestCopyPlanIsDurableBeforeClaim(t *testing.T) {
 	m := newSimulation(t, 0)
