@@ -19,8 +19,6 @@ const (
 	MaxPathBytes = 1024
 	// MaxDepth is the maximum number of directories in a path.
 	MaxDepth = 64
-	// BasicDepth is the MaxDepth of versions up to 0.8.0.
-	BasicDepth = 16
 
 	// maxBasicBytes is the length limit of a basic name; see IsBasicName.
 	maxBasicBytes = 200

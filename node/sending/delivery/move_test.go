@@ -123,7 +123,7 @@ func TestDrainedWorkerThatIsStoppedGivesUpBegunFiles(t *testing.T) {
 	})
 }
 
-// A worker of version 0.10.0 states no retries, and does not know the action that withdraws them.
+// The worker states no retries, and declines the action that withdraws them.
 func TestOlderWorkerIsNotAskedForRetries(t *testing.T) {
 	inPool(t, func(t *testing.T, b *retainFixture) {
 		b.deliver("job")

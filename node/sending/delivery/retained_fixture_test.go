@@ -271,7 +271,7 @@ func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testi
 }
 
 func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
-	if action.IsForJobs() { // by default, like version 0.10.0
+	if action.IsForJobs() { // declined by default
 		return report, failWith(link.Refused, cmp.Or(l.b.inbox(l.id).jobsCode, link.CodeNotAcknowledged))
 	}
 	time.Sleep(time.Millisecond)
