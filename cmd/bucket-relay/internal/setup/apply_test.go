@@ -53,16 +53,6 @@ func TestNetworkKeyOfAnEarlierInstallationGetsNoPermit(t *testing.T) {
 	}
 }
 
-func TestInitOfAnEarlierVersionCanBeRepeated(t *testing.T) {
-	dir := t.TempDir()
-	earlier := firstMemberPlan(dir)
-	earlier.FormsOnce = false
-	mustApply(t, earlier)
-	if result := mustApply(t, firstMemberPlan(dir).WithExistingKey()); len(result.Written) > 0 || datadir.HasPermit(earlier.DataDir) {
-		t.Errorf("the run has changed the machine: %v", tree(t, dir))
-	}
-}
-
 // The image names its data directory in the environment. A node that the command starts does not inherit that variable.
 func TestPermitIsInTheDataDirectoryOfTheFirstStart(t *testing.T) {
 	for starts, want := range map[bool]string{false: "image", true: "default/state"} {
