@@ -135,7 +135,7 @@ func TestFirstMemberDoesNotAdvertiseDockersBridge(t *testing.T) {
 	}
 }
 
-// An earlier release has advertised the private address, and a firewall may close the default route's.
+// The peers know the private address, and a firewall may close the address of the default route.
 func TestFirstMemberKeepsTheAddressThatLeadsToItsPeers(t *testing.T) {
 	tier.Gate(t)
 	waitingSlots.parallel(t)

@@ -75,7 +75,7 @@ func TestSendCrossesTheWorstLink(t *testing.T) {
 }
 
 // The whole file fits into the socket buffer and needs twice the response timeout to leave it. The
-// collector receives half of the 16 KiB/s that earlier releases required.
+// collector receives only 8 KiB/s.
 func TestSlowBodyIsSentOnce(t *testing.T) {
 	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 64e3, RoundTrip: 100 * time.Millisecond, Buffer: 4 * time.Second})
@@ -97,7 +97,7 @@ func failedAttempts(n *node) map[string]uint64 {
 	return all.Spools[0].Outbox.Failures
 }
 
-// The file is smaller than 1 MiB, from which earlier releases resumed.
+// The file is smaller than 1 MiB.
 func TestUploadResumesAfterAnOutage(t *testing.T) {
 	waitingSlots.parallel(t)
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 1e6, RoundTrip: 400 * time.Millisecond, Buffer: 200 * time.Millisecond})
@@ -196,7 +196,7 @@ func TestFlappingLinkDrainsItsBacklog(t *testing.T) {
 	w.checkUpBytes(1.5, files...)
 }
 
-// The pause exceeds the idle timeout of earlier releases and four of Go's keep-alive intervals.
+// The pause exceeds four of Go's keep-alive intervals.
 func TestConnectionSurvivesAnIdleMinute(t *testing.T) {
 	t.Parallel()
 	w := newWANWorld(t, wan.Profile{BitsPerSecond: 5e6, RoundTrip: 60 * time.Millisecond})
