@@ -48,7 +48,10 @@ var promises = []promise{
 			"DefaultPort", "AllSites", "AnyOutcome", "CodeNoProblem",
 			"Expect*", "Kind*", "Managed*", "Outcome*", "Pause*", "Rights*", "Role*", "Source*", "Status*", "Step*", "Target*",
 		},
-		removed: []string{"(*Client).OriginalClusters", "ClusterSpec.Portable", "RightsUpgrade"},
+		removed: []string{
+			"(*Client).OriginalClusters", "ClusterSpec.Portable", "OriginalAddress", "OriginalClusters", "OriginalRegistration",
+			"RightsUpgrade",
+		},
 	},
 }
 
