@@ -154,8 +154,7 @@ type Job struct {
 	// attempt of any other job, and its Attempts counts the attempts that the job has used at this worker.
 	// After [JobWatch], it describes only the last failed attempt, and its Attempts is the number of that attempt.
 	Failure Failure
-	// Attempt is set after [JobWatch] and [JobStop] for a running job. It is zero if the consumer is too old to report
-	// its attempts. Such a consumer cannot stop them either.
+	// Attempt is set after [JobWatch] and [JobStop] for a running job.
 	Attempt Attempt
 	Host    string // the host name of a worker, after those actions; it is untrusted
 	// The remaining fields are set only after [JobProgress].

@@ -52,7 +52,7 @@ func (r *runner) quickSummary(results *passResults) error {
 	fmt.Fprintf(r.out, `
 %s passed. The gate, sudo .ci/run, adds:
   - the standard tier, which make test-standard runs alone: most of the other %s, and more steps of each fault sweep
-  - %s of power cuts, full disks, earlier releases and containers
+  - %s of power cuts, full disks, the data of earlier releases and containers
   - the linters, the race detector, and the tutorials on hosts with systemd
 If you have changed a package that is not listed above, also run its tests: go test ./DIRECTORY
 `, count(passed, "quick test"), count(otherTests, "test"), count(gateTests, "test"))

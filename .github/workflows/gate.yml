@@ -16,7 +16,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the gate builds the earlier releases from the history
+          fetch-depth: 0 # the gate builds the previous release from the history
           persist-credentials: false
       - uses: actions/setup-go@v7
         with:

@@ -42,8 +42,8 @@ func (in *Inboxes) AcknowledgingProcessed() map[fsm.CollectorID]bool {
 // trackingIssues returns the issues of `bucket-relay each` that make senders retain files for good.
 func (s EachStatus) trackingIssues(subject health.Subject, path string) (all []health.Issue) {
 	if s.WithoutNotes {
-		c := spool.Stuck(spool.CodeEach, "an older `bucket-relay each` does not record which files have failed, so no file is reported as processed",
-			fmt.Sprintf("upgrade `bucket-relay each` and restart it for %s", path))
+		c := spool.Stuck(spool.CodeEach, "the journal of `bucket-relay each` does not say yet which files have failed, so no file is reported as processed",
+			fmt.Sprintf("start or restart `bucket-relay each` for %s, which converts its journal", path))
 		all = append(all, subject.Issue("each-without-notes", c))
 	}
 	if s.Outputs > 0 {

@@ -30,7 +30,7 @@ type Config struct {
 	// TakeOver asks a target which of the files it had before. No match is pending. Calls may be concurrent.
 	TakeOver func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
 	// Verify is like TakeOver, but also compares the files that this node has delivered, and records nothing. It returns
-	// [spool.ErrUnverifiable] for a shared cluster, and for an inbox that is too old or cannot compare files.
+	// [spool.ErrUnverifiable] for a shared cluster, and for an inbox that cannot compare files.
 	Verify func(ctx context.Context, target string, files []spool.Candidate) (spool.Matches, error)
 	// SendLast matches the markers. It may be empty.
 	SendLast spool.Patterns

@@ -185,8 +185,8 @@ func selectorOf(f httpapi.DeadFilter) outbox.DeadSelector {
 	inQueue := httpapi.DeadFilter{Cluster: f.Cluster, Collector: f.Collector}.Matcher()
 	return func(e outbox.DeadEntry) bool {
 		cluster, collector, _ := strings.Cut(e.Queue, "@")
-		return (e.Name == "" || hasName(httpapi.DeadFile{Name: e.Name})) &&
-			(e.Queue == "" || inQueue(httpapi.DeadFile{Cluster: cluster, Collector: collector}))
+		mayHaveName := e.Name == "" || hasName(httpapi.DeadFile{Name: e.Name})
+		return mayHaveName && inQueue(httpapi.DeadFile{Cluster: cluster, Collector: collector})
 	}
 }
 

@@ -21,7 +21,7 @@ type Unpacked struct {
 }
 
 // UnpackOutbox moves every queued file back into the outbox directory, for programs that do not
-// know the queue directories, such as version 0.2.0. No node may have the outbox open. After an
+// know the queue directories, such as bucket-relay for Node.js. No node may have the outbox open. After an
 // error or cancellation, the work may be partly done, and the caller should call it again.
 func UnpackOutbox(ctx context.Context, dir string) (Unpacked, error) {
 	// Check first that dir is an outbox. outbox.Unpack would make any directory one, even an inbox.
