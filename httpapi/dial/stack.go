@@ -33,6 +33,11 @@ type Stack interface {
 	// DefaultAddr returns the source address of the default route, IPv4 first. Without a default route, it returns the
 	// first address of a connected interface. It sends no packets.
 	DefaultAddr() (netip.Addr, error)
+	// ClientUser returns the id of the user who has opened a connection from a listener of this Stack.
+	// Its cost does not depend on the number of sockets. Every error wraps [ErrUnknownUser].
+	ClientUser(accepted net.Conn) (uid int, err error)
+	// ServerUser is like ClientUser, for the user who serves a dialled connection.
+	ServerUser(dialled net.Conn) (uid int, err error)
 }
 
 // Socket is a TCP connection of a [Stack], such as a [*net.TCPConn].

@@ -23,6 +23,7 @@ const loopbackRoundTrip = 10 * time.Microsecond
 type conn struct {
 	net           *Network
 	local, remote endpoint
+	uid           int // the socket's owner; never changes
 	peer          *conn
 	changed       *sync.Cond
 	sender

@@ -22,6 +22,7 @@
 // A connection has Linux's buffers, half-close, resets and errors. Data that a cut holds back arrives when the cut
 // heals. There is no limit on bandwidth, no packet loss on connections, and no TCP keep-alive; package wan tests those
 // with the kernel. Hosts have addresses in 192.0.2.0/24, which is reserved for documentation.
+// [Host.As] opens sockets as another user.
 //
 // # Rules of a bubble
 //

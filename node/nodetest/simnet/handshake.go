@@ -18,8 +18,7 @@ var synTimeouts = []time.Duration{
 	time.Second, 2 * time.Second, 4 * time.Second, 8 * time.Second, 16 * time.Second, 32 * time.Second, 64 * time.Second,
 }
 
-// Dial implements [dial.Stack]. It takes one round trip. An address that is cut off, or that no host has, is silent.
-func (h *Host) Dial(ctx context.Context, address string, _ time.Duration) (net.Conn, error) {
+func (h *Host) dialAs(ctx context.Context, address string, uid int) (net.Conn, error) {
 	to, err := h.resolve(address)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
@@ -30,14 +29,14 @@ func (h *Host) Dial(ctx context.Context, address string, _ time.Duration) (net.C
 	if trace := httptrace.ContextClientTrace(ctx); trace != nil && trace.ConnectStart != nil {
 		trace.ConnectStart("tcp", to.String())
 	}
-	c, err := h.connect(ctx, to)
+	c, err := h.connect(ctx, to, uid)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
 	}
 	return c, nil
 }
 
-func (h *Host) connect(ctx context.Context, to netip.AddrPort) (*conn, error) {
+func (h *Host) connect(ctx context.Context, to netip.AddrPort, uid int) (*conn, error) {
 	n := h.net
 	n.mu.Lock()
 	from := endpoint{h, netip.AddrPortFrom(h.sourceFor(to.Addr()), h.ephemeralLocked())}
@@ -55,7 +54,7 @@ func (h *Host) connect(ctx context.Context, to netip.AddrPort) (*conn, error) {
 			return nil, err
 		}
 		if responds {
-			return n.establish(from, target)
+			return n.establish(from, target, uid)
 		}
 	}
 	return nil, os.NewSyscallError("connect", syscall.ETIMEDOUT)
@@ -73,7 +72,7 @@ func (n *Network) probe(from endpoint, to netip.AddrPort) (target endpoint, roun
 }
 
 // establish passes a new connection to the listener at an endpoint, and returns the client's end.
-func (n *Network) establish(from, to endpoint) (*conn, error) {
+func (n *Network) establish(from, to endpoint, uid int) (*conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l, listens := to.host.listeners.find(to.at)
@@ -82,6 +81,8 @@ func (n *Network) establish(from, to endpoint) (*conn, error) {
 	}
 	client := n.newConnLocked(from, to)
 	server := n.newConnLocked(to, from)
+	client.uid = uid
+	server.uid = l.uid
 	client.peer = server
 	server.peer = client
 	l.backlog = append(l.backlog, server)
@@ -92,13 +93,13 @@ func (n *Network) establish(from, to endpoint) (*conn, error) {
 // listener is a TCP listener. The network's mutex guards it.
 type listener struct {
 	endpoint
+	uid     int
 	changed *sync.Cond
 	backlog []*conn // not accepted yet
 	closed  bool
 }
 
-// Listen implements [dial.Stack].
-func (h *Host) Listen(_ context.Context, address string, _ time.Duration) (net.Listener, error) {
+func (h *Host) listenAs(address string, uid int) (net.Listener, error) {
 	at, err := h.resolve(address)
 	if err != nil {
 		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: err}
@@ -111,7 +112,7 @@ func (h *Host) Listen(_ context.Context, address string, _ time.Duration) (net.L
 	if at.Addr().IsUnspecified() { // package net listens for IPv4 and IPv6 with one socket
 		at = netip.AddrPortFrom(netip.IPv6Unspecified(), at.Port())
 	}
-	l := &listener{endpoint: endpoint{h, at}, changed: sync.NewCond(&h.net.mu)}
+	l := &listener{endpoint: endpoint{h, at}, uid: uid, changed: sync.NewCond(&h.net.mu)}
 	h.listeners.add(at, l)
 	return l, nil
 }
