@@ -131,10 +131,11 @@ own_user() {
   retry on b 'grep secret /srv/B/waits; grep own /srv/B/own'
 }
 
-# user_without_rights can see a site's status, but cannot change the site.
+# user_without_rights can neither read nor change a site, and learns the remedy.
 user_without_rights() {
-  on a 'sudo -u nobody bucket-relay status >/dev/null; ! sudo -u nobody bucket-relay pause outbox /srv/A --for 1h 2>/dev/null' ||
-    fail "another user cannot read the site's status, or can pause it"
+  says a 'sudo -u nobody bucket-relay history' 'serves only its own user and root'
+  says a 'sudo -u nobody bucket-relay pause outbox /srv/A --for 1h' 'run the command with sudo'
+  on a 'sudo curl -fsS -o /dev/null http://127.0.0.1:10088/v1/status' || fail "the service's sandbox hides the user of a connection"
 }
 
 # deleted_user deletes the service's account. One command hands the node over.

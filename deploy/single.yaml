@@ -7,8 +7,9 @@
 name: single
 data_dir: /var/lib/bucket-relay
 
-# The admin API, which commands such as `bucket-relay spools` use. An address
-# other than loopback needs a network key or `insecure: true`.
+# The admin API, which commands such as `bucket-relay spools` use. It serves only the
+# node's user and root. An address other than loopback needs a network key or
+# `insecure: true`.
 http: 127.0.0.1:10088
 
 # The static file lists the collectors of each cluster. Relative paths are

@@ -24,8 +24,9 @@ type Access struct {
 	Secure func(ctx context.Context, address string, dial Dial) (net.Conn, error)
 	// Token returns the token to send with each request to address, or "".
 	Token func(address string) string
-	// LocalToken returns the content of local.token in the data directory of the site at address, or "". A site
-	// rejects changes without it. It is sent only with unencrypted requests, so address must be on this machine.
+	// LocalToken returns the content of local.token in the data directory of the node at address, or "". A site
+	// rejects changes without it, and any node without the network key may need it to identify the caller.
+	// It is sent only with unencrypted requests, so address must be on this machine.
 	LocalToken func(ctx context.Context, address string) string
 	// ShortToken returns a short form of a token, which a member accepts once it has seen the token.
 	// Nil means that the token is always sent in full.

@@ -72,7 +72,7 @@ const (
 	PathLogin = "/login"
 	// SessionScheme precedes the secret of a page's session in the Authorization header.
 	SessionScheme = "Session "
-	// LocalScheme precedes [Access.LocalToken] in the Authorization header. Nodes other than sites ignore it.
+	// LocalScheme precedes [Access.LocalToken] in the Authorization header. Nodes with a network key ignore it.
 	LocalScheme = "Local "
 )
 

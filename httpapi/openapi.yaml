@@ -22,7 +22,8 @@ info:
 
     If the network has a network key, `x-right` is the right that a request needs: `none`, `follow` (any token), `read`, `collect`,
     `operate` (the scope `admin`), `deliver` (the scope `send:CLUSTER`), `member` (only members of the network) or `original`
-    (the scope `admin`, or an address in `plain_from`).
+    (the scope `admin`, or an address in `plain_from`). A site and a node without a network key serve only their own user and
+    root, apart from the probes and the metrics.
 servers:
   - url: '{scheme}://{host}:{port}'
     description: The HTTP port of a node

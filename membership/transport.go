@@ -259,7 +259,7 @@ func (s *sockets) DialTimeout(addr string, timeout time.Duration) (net.Conn, err
 // Advice for the operator when a target does not respond with gossip.
 const (
 	wrongPortAdvice = " (not a gossip port; network.join needs the gossip port, 10090 by default, not the http or raft port)"
-	noKeyAdvice     = " (the peer closed the connection; either it requires a network key, see network.key_file, or " +
+	noKeyAdvice     = " (the peer closed the connection; it requires a network key, see network.key_file, or it runs as another user, or " +
 		"this is not its gossip port, 10090 by default)"
 )
 

@@ -42,6 +42,8 @@ func (n *Node) openAdmin(ctx context.Context) error {
 	})
 	if n.access.UsesToken() {
 		authorize = n.access.LocalOnly(ln.Addr())
+	}
+	if n.access.IsLocalOnly() {
 		sessions = login.NewLocal(authorize)
 	}
 	n.admin = access.NewServer(n.life, n.network.WatchAddress(admin.New(admin.Config{

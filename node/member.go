@@ -126,9 +126,9 @@ func (n *Node) restoreLoop() {
 	})
 }
 
-// authorizeUpload is access.Control.Authorize for a collector. It also refuses a sender that is too old.
+// authorizeUpload is access.Control.AuthorizeUpload. It also refuses a sender that is too old.
 func (n *Node) authorizeUpload(r *http.Request, right httpapi.Right, cluster string) error {
-	if err := n.access.Authorize(r, right, cluster); err != nil {
+	if err := n.access.AuthorizeUpload(r, right, cluster); err != nil {
 		return err
 	}
 	return n.network.CheckSender(cmp.Or(n.access.Sender(r).Node, transfer.SenderOf(r.Header)))

@@ -220,7 +220,7 @@ type Proof byte
 
 // The kinds of proof.
 const (
-	ProofUnavailable Proof = iota // the collector has no network key, so no sender can authenticate
+	ProofUnavailable Proof = iota // the collector has no network key, and is insecure or has the sender's user
 	ProofNone                     // the sender presented no credentials
 	ProofMember                   // the sender has the network key
 	ProofToken                    // the sender presented a token, or a certificate that was issued for a token

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"text/template"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-demo/manager"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
@@ -57,6 +59,9 @@ var nodeConfig = template.Must(template.New("node").Parse(`# Demo node {{.Name}}
 name: {{.Name}}
 data_dir: {{printf "%q" .Data}}
 http: {{.HTTP}}
+{{- if .Insecure}}
+insecure: true # this system cannot tell which user connects
+{{- end}}
 {{- if .Static}}
 network: { static: {{printf "%q" .Static}} }
 {{- else}}
@@ -116,6 +121,7 @@ func (l layout) makeShares(i int) error {
 func (l layout) staticFile() string { return filepath.Join(l.dir, "static.yaml") }
 
 func (l layout) writeConfig(i int) error {
+	var machine *dial.Machine // nil means the machine on which the process runs
 	base := l.nodePort(i)
 	values := map[string]any{
 		"Name":         l.nodeName(i),
@@ -127,6 +133,7 @@ func (l layout) writeConfig(i int) error {
 		"Join":         l.seeds(),
 		"Collectors":   l.port(portCollectors),
 		"Static":       "",
+		"Insecure":     !machine.KnowsUsers(context.Background()),
 		"Acknowledge":  config.AcknowledgePublished,
 		"GatewayOut":   filepath.Join(l.share(i, "gateway"), "out"),
 		"VisualizeOut": filepath.Join(l.share(i, "visualize"), "out"),

@@ -241,7 +241,7 @@ func halfput(ts *testscript.TestScript, neg bool, args []string) {
 	conn, err := net.Dial("tcp", "127.0.0.1:"+args[0])
 	ts.Check(err)
 	ts.Defer(func() { _ = conn.Close() })
-	_, err = fmt.Fprintf(conn, "PUT /half HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nhalf")
+	_, err = fmt.Fprintf(conn, "PUT /half HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\nhalf")
 	ts.Check(err)
 }
 

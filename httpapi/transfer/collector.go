@@ -86,6 +86,11 @@ type CollectorConfig struct {
 	MaxOpenFiles int
 	// Authorize decides who may deliver files. Nil allows everyone.
 	Authorize httpapi.Authorize
+	// IsOwnHost reports whether the Host of a request stands for an inbox of a cluster. Nil accepts every host.
+	IsOwnHost func(host, cluster string) bool
+	// IsStranger reports whether an authorized sender may learn only what has happened to its own files. Identify must
+	// return [spool.ProofNone] for it. Nil means that there are no such senders.
+	IsStranger func(r *http.Request) bool
 	// KeyScope returns the scope of the idempotency keys in an authorized request, such as the id of
 	// its token. Equal keys of different scopes name different files. Nil puts all keys in one scope.
 	KeyScope func(r *http.Request) string
@@ -180,7 +185,8 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil || errors.Is(err, httpapi.ErrMethod) { // the latter is the response to methodWho
 		c.confirmTally(w, r)
 	}
-	if err == nil {
+	isStranger := c.isStranger(r)
+	if err == nil && !isStranger {
 		c.announceLoad(w.Header(), r)
 	}
 	if meter.Slow() {
@@ -199,7 +205,11 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if errors.Is(err, httpapi.ErrMethod) {
 		w.Header().Set("Allow", c.allowedMethods(r.URL.Path))
 	}
-	p := httpapi.WriteProblem(w, r, err)
+	shown := httpapi.ProblemOf(err)
+	if isStranger {
+		shown = concealProblem(shown)
+	}
+	p := httpapi.WriteProblem(w, r, shown)
 	c.logRejection(&p, err, "peer", r.RemoteAddr, "method", r.Method, "path", r.URL.Path)
 }
 
@@ -224,6 +234,9 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 	if err := c.cfg.Authorize.Check(r, httpapi.RightDeliver, c.cfg.Cluster); err != nil {
 		return nil, err
 	}
+	if err := c.checkHost(r); err != nil {
+		return nil, err
+	}
 	if err := c.origin.Check(r); err != nil {
 		return nil, fmt.Errorf("%w: %w", httpapi.ErrCrossOrigin, err)
 	}
@@ -244,6 +257,8 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 		return c.batch(r, body)
 	case r.Method == methodAsk && root:
 		return c.ask(r, body)
+	case c.isWorkerRequest(r) && c.isStranger(r):
+		return nil, errStranger
 	case c.isWorkerRequest(r):
 		return c.act(r, body)
 	case c.isJobsRequest(r):
@@ -253,7 +268,7 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 	case r.Method == methodAsk && r.URL.Path == "/"+verifyPath && c.cfg.TakeOver != nil:
 		return c.takeOver(r, body, readVerification)
 	case (r.Method == http.MethodGet || r.Method == http.MethodHead) && root:
-		return c.describe, c.checkPause()
+		return c.describe(r), c.checkPause()
 	}
 	return nil, httpapi.ErrMethod
 }
@@ -300,11 +315,16 @@ func (c *Collector) maySpeakFor(s requestSender, pool string) bool {
 	return false
 }
 
-// describe writes a one-line description for a person who opens the port.
-func (c *Collector) describe(w http.ResponseWriter) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = fmt.Fprintf(w, "bucket-relay collector %s of cluster %q on node %s: PUT /<name> delivers a file\n",
-		c.cfg.ID, c.cfg.Cluster, c.cfg.NodeID) // the peer may be gone
+// describe returns a one-line description for a person who opens the port.
+func (c *Collector) describe(r *http.Request) responseFunc {
+	var who string
+	if !c.isStranger(r) {
+		who = fmt.Sprintf(" %s of cluster %q on node %s", c.cfg.ID, c.cfg.Cluster, c.cfg.NodeID)
+	}
+	return func(w http.ResponseWriter) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		_, _ = fmt.Fprintf(w, "bucket-relay collector%s: PUT /<name> delivers a file\n", who) // the peer may be gone
+	}
 }
 
 // checkTo rejects a request that is meant for another collector. Addresses are reused, and the
@@ -403,6 +423,9 @@ func (c *Collector) receipt(r spool.Receipt, err error, d *delivery) (spool.Rece
 	}
 	r.Collector = c.cfg.ID
 	r.Durability = DurabilityGroup
+	if d.isFromStranger {
+		r = concealReceipt(r)
+	}
 	return r, err
 }
 

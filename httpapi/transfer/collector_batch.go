@@ -51,13 +51,14 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 		return nil, err
 	}
 	b := &batchRun{
-		Collector: c,
-		inbox:     inbox,
-		peer:      r.RemoteAddr,
-		keys:      keys,
-		sender:    sender,
-		upload:    uploadOf(r.Context()),
-		inOrder:   isInOrder(r),
+		Collector:      c,
+		inbox:          inbox,
+		peer:           r.RemoteAddr,
+		keys:           keys,
+		sender:         sender,
+		upload:         uploadOf(r.Context()),
+		inOrder:        isInOrder(r),
+		isFromStranger: c.isStranger(r),
 	}
 	defer b.drop()
 	b.readParts(parts)
@@ -71,7 +72,7 @@ func (c *Collector) batch(r *http.Request, body io.Reader) (responseFunc, error)
 		}
 		if _, compact := parts.(*compactReader); compact {
 			w.Header().Set("Content-Type", compactResultsType)
-			_, _ = w.Write(encodeCompactResults(c.cfg.ID, b.results)) // the peer may have disconnected
+			_, _ = w.Write(encodeCompactResults(b.shownID(), b.results)) // the peer may have disconnected
 			return
 		}
 		w.Header().Set("Content-Type", resultsType)
@@ -111,11 +112,20 @@ type batchRun struct {
 	slotsExhausted bool // a wait for a slot has timed out
 	inOrder        bool // the first failure ends the batch
 	failed         bool // a part has been rejected
+	isFromStranger bool
 	peer           string
 	keys           keySpace
 	sender         requestSender
 	results        []spool.Result // one for each part so far
 	waiting        []*delivery    // complete, but not yet published
+}
+
+// shownID returns the collector's id for the response.
+func (b *batchRun) shownID() string {
+	if b.isFromStranger {
+		return ""
+	}
+	return b.cfg.ID
 }
 
 // readParts reads the batch to its end or to a fatal error. The part with that error gets a result,
@@ -127,7 +137,7 @@ func (b *batchRun) readParts(parts partReader) {
 			return
 		}
 		b.results = append(b.results, spool.Result{})
-		part := &delivery{number: len(b.results) - 1, started: time.Now(), complete: true}
+		part := &delivery{number: len(b.results) - 1, started: time.Now(), complete: true, isFromStranger: b.isFromStranger}
 		if err != nil {
 			b.setResult(part, spool.Receipt{}, err)
 			return
@@ -264,6 +274,9 @@ func (b *batchRun) setResult(part *delivery, r spool.Receipt, err error) {
 	receipt, err := b.receipt(r, err, part)
 	if err != nil {
 		p := httpapi.ProblemOf(err)
+		if b.isFromStranger {
+			p = concealProblem(p)
+		}
 		b.results[part.number].Err = p
 		b.failed = true
 		b.logRejection(p, err, "peer", b.peer, "item", part.Key, "name", part.Name)

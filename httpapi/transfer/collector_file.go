@@ -22,6 +22,8 @@ type delivery struct {
 	offset    int64  // file offset of the body; -1 if unspecified
 	complete  bool   // the body ends the file; true by default
 
+	isFromStranger bool
+
 	// For a file in its own request.
 	inbox   func() Inbox // see Collector.inboxFor
 	trailer http.Header  // the request's trailer; its names are known before the body is read
@@ -100,7 +102,7 @@ func (c *Collector) readDelivery(r *http.Request) (*delivery, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now()}
+	d := &delivery{offerHeaders: o, trailer: r.Trailer, started: time.Now(), isFromStranger: c.isStranger(r)}
 	keys := c.keySpaceOf(r)
 	sender, err := senderOf(r, keys.sender)
 	if err != nil {

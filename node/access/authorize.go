@@ -29,7 +29,7 @@ func (c *Control) Authorize(r *http.Request, right httpapi.Right, cluster string
 // authorizeCaller checks that the sender of a request has a right.
 func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster string) error {
 	if c.guard == nil {
-		return nil
+		return c.authorizeLocal(r, right)
 	}
 	from := peerOf(r.Context())
 	who := c.guard.PeerOf(r.TLS)
@@ -144,8 +144,7 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 		return nil
 	}
 	if r.TLS == nil && c.guard.IsPlainFrom(r.RemoteAddr) {
-		switch right {
-		case httpapi.RightDeliver, httpapi.RightFollow, httpapi.RightRead, httpapi.RightLegacy:
+		if isPlainRight(right) {
 			c.countPlain(r)
 			return nil
 		}
@@ -156,6 +155,9 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 	}
 	return message.Errorf("%w: create one with %s", httpapi.ErrNoToken, newToken())
 }
+
+// isPlainRight reports whether plain_from grants a right.
+func isPlainRight(right httpapi.Right) bool { return onlyReads(right) || right == httpapi.RightLegacy }
 
 // countPlain counts a request once, however many rights it needs.
 func (c *Control) countPlain(r *http.Request) {
@@ -281,8 +283,11 @@ func (c *Control) Identify(r *http.Request) httpapi.Caller {
 	return caller
 }
 
-// Sender returns the credentials of an upload that [Control.Authorize] has accepted.
+// Sender returns the credentials of an upload that [Control.AuthorizeUpload] has accepted.
 func (c *Control) Sender(r *http.Request) spool.Sender {
+	if c.isOtherUser(r) {
+		return spool.Sender{Proof: spool.ProofNone}
+	}
 	if c.guard == nil {
 		return spool.Sender{Proof: spool.ProofUnavailable}
 	}
@@ -304,7 +309,7 @@ func (c *Control) Sender(r *http.Request) spool.Sender {
 // [Control.Authorize], it accepts a certificate, with which a site sends to other sites.
 func (c *Control) MayCollect(r *http.Request, cluster string) bool {
 	if c.guard == nil {
-		return true
+		return !c.isOtherUser(r)
 	}
 	who := c.guard.PeerOf(r.TLS)
 	token := peerOf(r.Context()).token

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -68,10 +69,13 @@ type Control struct {
 	guard       *keyring.Guard     // nil in an open network
 	client      *clientCredentials // nil unless the node has a token instead of the network key
 	revocations *knownRevocations  // nil if client is
-	siteToken   *siteLocalToken    // nil if client is
+	secret      *localSecret       // nil on a node with a network key, and on an insecure node without a token
 	requests    openRequests
 	localToken  *datadir.File
 	run         *httpapi.Run // nil unless the node is a client
+
+	keylessRules atomic.Pointer[keyring.Rules] // the rules while guard is nil
+	rejections   rejectionLog
 }
 
 // Open loads or creates the node's credentials. The caller must call [Control.Attach] before the
@@ -94,16 +98,22 @@ func Open(cfg Config) (_ *Control, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c.siteToken, err = openSiteLocalToken(cfg)
-		if err != nil {
-			return nil, fmt.Errorf("data_dir: %w", err)
-		}
 		c.guard = c.newGuard(c.client.Identity)
 	}
-	if err := c.writeLocalToken(); err != nil {
+	c.keylessRules.Store(new(cfg.Settings.rules()))
+	if err := cmp.Or(c.openSecret(), c.writeLocalToken()); err != nil {
 		return nil, fmt.Errorf("data_dir: %w", err)
 	}
 	return c, nil
+}
+
+// openSecret writes the local secret, if the node needs one.
+func (c *Control) openSecret() (err error) {
+	isKeyless := c.guard == nil && !c.cfg.Settings.Insecure
+	if c.client != nil || isKeyless {
+		c.secret, err = openLocalSecret(c.cfg)
+	}
+	return err
 }
 
 // Attach completes the construction. It is separate from Open because the network is built with
@@ -114,9 +124,11 @@ func (c *Control) Attach(n Network) { c.network = n }
 func (c *Control) Guard() *keyring.Guard { return c.guard }
 
 // Admin returns the guard and the authorization function for the admin API. A client node has no
-// network key to secure the API with, so it gets neither; see [Control.LocalOnly].
+// network key to secure the API with, so it gets neither; see [Control.LocalOnly]. An insecure node without a network
+// key needs neither.
 func (c *Control) Admin() (*keyring.Guard, httpapi.Authorize) {
-	if c.client != nil {
+	admitsAll := c.guard == nil && c.cfg.Settings.Insecure
+	if c.client != nil || admitsAll {
 		return nil, nil
 	}
 	return c.guard, c.Authorize
@@ -175,6 +187,7 @@ func (c *Control) InsecureWarning() string {
 // Reload applies new network keys, a new token and new rules. Turning the network key or the token
 // on or off needs a restart.
 func (c *Control) Reload(next Settings) {
+	c.keylessRules.Store(&keyring.Rules{Plain: c.cfg.Settings.Insecure, From: next.Security.PlainFrom})
 	if c.guard != nil && next.Security.Keys != nil {
 		c.guard.SetRules(next.rules())
 		c.guard.Use(next.Security.Keys)

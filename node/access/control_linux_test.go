@@ -52,7 +52,7 @@ func TestSiteAcceptsItsPreviousLocalTokenOnAFullDisk(t *testing.T) {
 	if err := errors.Join(datadir.WriteSecret(path, "previous"), os.Symlink("/dev/full", path+".tmp")); err != nil {
 		t.Fatal(err)
 	}
-	token, err := openSiteLocalToken(Config{DataDir: dir, Identity: id})
+	token, err := openLocalSecret(Config{DataDir: dir, Identity: id})
 	r := httptest.NewRequest(http.MethodPost, "/", nil)
 	if r.SetBasicAuth("", "previous"); err != nil || !token.isIn(r) {
 		t.Fatalf("the token in the file is rejected: %v", err)

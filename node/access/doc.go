@@ -2,12 +2,15 @@
 //
 // A [Control] holds the node's credentials. A node has one of three kinds:
 //
-//   - In an open network it has none, and every request is allowed.
+//   - In an open network it has none. It serves its own user and root, whom the kernel identifies, and commands that
+//     have the secret in <data_dir>/local.token. `insecure: true` admits everyone. [OwnUserOnly] protects raft and
+//     gossip. The inboxes accept files from every user; see [Control.IsStranger].
 //   - A member, or a node of a static network, has the network key. It writes a token for local
 //     commands to <data_dir>/token.
 //   - A client node has a token, and a certificate that a member issued for it. It keeps the
 //     certificate and its private key in <data_dir>/client.json, and the last token that a member
-//     gave it in <data_dir>/renewed.token. Local commands change it with <data_dir>/local.token.
+//     gave it in <data_dir>/renewed.token. Its own user and root may read its state, and local commands
+//     change it with <data_dir>/local.token.
 //
 // [Control.Authorize] maps a request's token or certificate to rights, less those that the site's grant has
 // withdrawn. The Control tracks every authorized request of a [Server], and aborts it when its token is revoked,

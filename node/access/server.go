@@ -55,7 +55,7 @@ func (s *Server) Close(ctx context.Context) error {
 }
 
 // peer is an open HTTP connection. Only the goroutine that handles the current request uses token,
-// signed, key, caller and plain.
+// signed, key, caller, plain and user.
 type peer struct {
 	net.Conn
 	opened time.Time
@@ -64,6 +64,7 @@ type peer struct {
 	key    keyring.KeyID // the network key that has authenticated the caller
 	caller string        // human-readable name of the authenticated caller
 	plain  *http.Request // the last request that was counted as unencrypted
+	user   *localUser    // nil until the kernel has told the owner
 }
 
 type peerKey struct{}

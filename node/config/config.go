@@ -57,8 +57,8 @@ type Config struct {
 	// SiteAddresses are the addresses at which sites can reach this member: host, host:port or https URL. The default
 	// is the advertised address of the admin API. See [Config.SiteURLs].
 	SiteAddresses []string `setting:"site_addresses,reload"`
-	// Insecure allows unauthenticated listeners on addresses other than loopback. The default is
-	// false.
+	// Insecure admits every client without authentication, and allows such listeners on addresses other than
+	// loopback. The default is false.
 	Insecure bool `setting:"insecure,reload"`
 	// Security configures authentication and TLS.
 	Security Security `setting:",inline"`

@@ -25,8 +25,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// Security configures authentication and TLS. A node without a network key or token accepts every
-// client that can reach it.
+// Security configures authentication and TLS. A node without a network key or token serves only its
+// own user and root, unless it is insecure.
 type Security struct {
 	// KeyFile is the absolute path of the file with the network keys, one per line, or empty.
 	KeyFile string `setting:"-"`
@@ -114,14 +114,11 @@ func (r *reader) prefixes(to *[]netip.Prefix) decodeFunc {
 
 // checkSecurity rejects inconsistent security settings.
 func (c Config) checkSecurity(ps *Problems) {
-	if len(c.Security.PlainFrom) > 0 && c.Security.KeyFile == "" && c.Security.TokenFile == "" {
-		ps.add(c.At("plain_from"), "set network.key_file or remove plain_from", "plain_from has no effect without a network key or token, because all clients are accepted")
-	}
 	if at := c.At("https"); c.Security.HTTPS != (HTTPS{}) && c.Kind() == KindClient {
 		ps.add(at, "remove https here and set it on the members", "https cannot be set on a site, which gets its certificate from the members")
 	} else if c.Security.HTTPS != (HTTPS{}) && c.Security.KeyFile == "" {
 		ps.Add(at, message.Format("create a network key with %s and set network.key_file", keyring.NewKeyCommand()),
-			"https needs a network key: without it, anyone who can reach the node has full access, even over TLS")
+			"https needs a network key: without it, a node accepts no TLS connections")
 	}
 	if c.Security.KeyFile != "" && c.Kind() == KindClient {
 		ps.Add(c.At("network.key_file"), message.Format("set network.token_file instead, with a token from %s", newTokenCommand()), "network.key_file cannot be set on a site")

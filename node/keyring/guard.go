@@ -30,6 +30,16 @@ type Rules struct {
 	From []netip.Prefix
 }
 
+// IsPlainFrom reports whether an address needs neither encryption nor a token.
+func (r Rules) IsPlainFrom(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return false
+	}
+	ip, err := netip.ParseAddr(host)
+	return err == nil && slices.ContainsFunc(r.From, func(p netip.Prefix) bool { return p.Contains(ip.Unmap().WithZone("")) })
+}
+
 // Guard secures all incoming and outgoing traffic of a node according to its network keys and
 // rules. Both can be replaced at any time. A nil Guard passes connections through unchanged. A
 // Guard is safe for concurrent use.
@@ -177,15 +187,8 @@ func hostOf(address string) string {
 	return host
 }
 
-// IsPlainFrom reports whether an address needs neither encryption nor a token.
-func (g *Guard) IsPlainFrom(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return false
-	}
-	ip, err := netip.ParseAddr(host)
-	return err == nil && slices.ContainsFunc(g.Rules().From, func(p netip.Prefix) bool { return p.Contains(ip.Unmap().WithZone("")) })
-}
+// IsPlainFrom is [Rules.IsPlainFrom] for the current rules.
+func (g *Guard) IsPlainFrom(address string) bool { return g.Rules().IsPlainFrom(address) }
 
 // DialMember secures a connection to a member.
 func (g *Guard) DialMember(ctx context.Context, address string, dial Dialer) (net.Conn, error) {

@@ -65,6 +65,8 @@ type deps struct {
 	names   *naming.Book
 	wait    networkWait // see Network.WaitForNetwork
 
+	toMembers *dial.Machine // opens the connections of raft and gossip
+
 	syncDelay     func() time.Duration // see Network.DelaySyncs
 	level         int                  // see Network.StateLevel
 	beforeForeign func(fsm.Table)      // see Network.BeforeForeignTable
@@ -123,6 +125,7 @@ func New(
 		machine: access.From,
 		clients: newClientPool(access),
 	}}
+	n.toMembers = machineForMembers(cfg, n.machine, guard, log)
 	if cfg.Kind() == config.KindClient {
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)
 	}

@@ -67,7 +67,10 @@ type Config struct {
 	CheckDirectory func(path string) error
 	// Identify returns the credentials of an authorized upload. Nil means that no sender can authenticate.
 	Identify func(*http.Request) spool.Sender
-	// MayCollect is transfer.CollectorConfig.MayCollect.
+	// These functions are the fields of transfer.CollectorConfig. They may be nil.
+	IsOwnHost  func(host, cluster string) bool
+	IsStranger func(*http.Request) bool
+	KeyScope   func(*http.Request) string
 	MayCollect func(r *http.Request, cluster string) bool
 	// OnMemberName gets the id and the name that a sender with the network key states. It must not block.
 	OnMemberName func(id, name string)
@@ -162,7 +165,9 @@ func (in *Inboxes) Open(
 		Identify:       in.senders.recording(in.cfg.Identify),
 		MayCollect:     in.cfg.MayCollect,
 		NameSender:     in.names.of,
-		KeyScope:       keyScope,
+		KeyScope:       in.cfg.KeyScope,
+		IsOwnHost:      in.cfg.IsOwnHost,
+		IsStranger:     in.cfg.IsStranger,
 		Logger:         log,
 		OpenBase:       r.baseOpener(),
 		OutboxID:       r.outboxID,
@@ -292,10 +297,6 @@ func (in *Inboxes) remove(ctx context.Context, r *role) error {
 	in.mu.Unlock()
 	return r.Close(ctx)
 }
-
-// keyScope returns the scope of the idempotency keys in an authorized request: the id of its
-// token, or "" if it has none.
-func keyScope(r *http.Request) string { return access.TokenID(r.Context()) }
 
 // NamedFirst sorts collectors with a configured id first, so that no other collector resumes such an
 // id from an earlier run.

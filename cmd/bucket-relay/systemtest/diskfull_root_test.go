@@ -98,7 +98,7 @@ func checkFull(t *testing.T, in *inbox) {
 	t.Helper()
 	conn := dialPort(t, in.port)
 	defer func() { _ = conn.Close() }()
-	_, err := fmt.Fprintf(conn, "PUT /large HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", 3<<20)
+	_, err := fmt.Fprintf(conn, "PUT /large HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", 3<<20)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -76,7 +76,7 @@ func slowHeaders(t *testing.T, in *inbox) {
 	var wg sync.WaitGroup
 	for range 50 {
 		conn := dialPort(t, in.port)
-		_, _ = io.WriteString(conn, "PUT /slow HTTP/1.1\r\nHost: x\r\nX-Slow: ")
+		_, _ = io.WriteString(conn, "PUT /slow HTTP/1.1\r\nHost: localhost\r\nX-Slow: ")
 		wg.Go(func() {
 			defer func() { _ = conn.Close() }()
 			if took := trickle(conn, 200*time.Millisecond, "a"); took > 20*time.Second {
@@ -92,7 +92,7 @@ func slowHeaders(t *testing.T, in *inbox) {
 func slowBody(t *testing.T, in *inbox) {
 	conn := dialPort(t, in.port)
 	defer func() { _ = conn.Close() }()
-	_, _ = io.WriteString(conn, "PUT /slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n")
+	_, _ = io.WriteString(conn, "PUT /slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n")
 	done := make(chan rawResponse, 1)
 	go func() { done <- readResponse(conn) }()
 	took := trickle(conn, 200*time.Millisecond, "a")
@@ -106,7 +106,7 @@ func slowBody(t *testing.T, in *inbox) {
 // noBody announces a body and never sends it.
 func noBody(t *testing.T, in *inbox) {
 	start := time.Now()
-	response := rawRequest(t, in.port, "PUT /nothing HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n")
+	response := rawRequest(t, in.port, "PUT /nothing HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n")
 	if took := time.Since(start); response.status != http.StatusRequestTimeout || took > 30*time.Second {
 		t.Errorf("a missing body got %d %s after %v, want 408", response.status, response.body, took)
 	}
@@ -128,7 +128,7 @@ func hugeHeaders(t *testing.T, in *inbox) {
 		strings.Repeat("X-Many: a\r\n", 100_000),
 		"Relay-Hops: " + strings.Repeat("n, ", 100_000) + "n\r\n",
 	} {
-		response := rawRequest(t, in.port, "PUT /huge HTTP/1.1\r\nHost: x\r\n"+headers+"Content-Length: 5\r\n\r\nhello")
+		response := rawRequest(t, in.port, "PUT /huge HTTP/1.1\r\nHost: localhost\r\n"+headers+"Content-Length: 5\r\n\r\nhello")
 		// The server closes with unread data, so a reset may discard the response.
 		if response.status != http.StatusRequestHeaderFieldsTooLarge && response.status != 0 {
 			t.Errorf("%d bytes of headers got %d %s, want 431", len(headers), response.status, response.body)
@@ -138,7 +138,7 @@ func hugeHeaders(t *testing.T, in *inbox) {
 }
 
 func garbage(t *testing.T, in *inbox) {
-	const put, put11 = "PUT /garbage", "PUT /garbage HTTP/1.1\r\nHost: x\r\n"
+	const put, put11 = "PUT /garbage", "PUT /garbage HTTP/1.1\r\nHost: localhost\r\n"
 	for _, text := range []string{
 		"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\x00\x00\x00\x00\r\n\r\n", "\r\n\r\n\r\n\r\n",
 		put + "\r\n\r\n", put + " HTTP/9.9\r\n\r\n", put + " HTTP/1.1\r\n\r\n",
@@ -185,7 +185,7 @@ func TestTooManyConnections(t *testing.T) {
 	for range 2048 {
 		conn := dialPort(t, in.port)
 		conns = append(conns, conn)
-		_, _ = io.WriteString(conn, "PUT /half HTTP/1.1\r\nHost: x\r\nContent-Length: 100000\r\n\r\nbeginning")
+		_, _ = io.WriteString(conn, "PUT /half HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nbeginning")
 		feed()
 	}
 	for range 20 {

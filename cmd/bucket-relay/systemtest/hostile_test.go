@@ -132,7 +132,7 @@ func readResponse(conn net.Conn) rawResponse {
 
 // rawPut is a bare PUT of a few bytes.
 func rawPut(path string) string {
-	return "PUT " + path + " HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 5\r\n\r\nhello"
+	return "PUT " + path + " HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 5\r\n\r\nhello"
 }
 
 // badNames are escaped names that no collector may accept.
@@ -216,7 +216,7 @@ func TestHostileIdempotencyKeysOverHTTP(t *testing.T) {
 	for i, key := range keys {
 		for _, form := range []string{`"` + key + `"`, key} {
 			for _, method := range []string{"PUT", "HEAD", "PATCH"} {
-				text := fmt.Sprintf("%s /key-%d HTTP/1.1\r\nHost: x\r\nConnection: close\r\nIdempotency-Key: %s\r\n"+
+				text := fmt.Sprintf("%s /key-%d HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nIdempotency-Key: %s\r\n"+
 					"Upload-Offset: 0\r\nUpload-Complete: ?1\r\nContent-Type: application/partial-upload\r\nContent-Length: 5\r\n\r\nhello", method, i, form)
 				if a := rawRequest(t, in.port, text); a.status == 0 || a.status >= 500 {
 					t.Errorf("%s with idempotency key %.60q: %d %s", method, form, a.status, a.body)
@@ -253,7 +253,7 @@ func TestHostilePartsOfABatch(t *testing.T) {
 		}
 	}
 	batch.WriteString("--b--\r\n")
-	a := rawRequest(t, in.port, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"+
+	a := rawRequest(t, in.port, fmt.Sprintf("POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"+
 		"Content-Type: multipart/mixed; boundary=b\r\nContent-Length: %d\r\n\r\n%s", batch.Len(), batch.String()))
 	if a.status != http.StatusOK {
 		t.Fatalf("batch: %d %s", a.status, a.body)

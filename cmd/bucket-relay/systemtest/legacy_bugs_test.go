@@ -85,7 +85,7 @@ func testKeptUntil(t *testing.T, broken func(w http.ResponseWriter, r *http.Requ
 // a body with a wrong digest. Nothing may be published.
 func testShortBodies(t *testing.T) {
 	in := startInbox(t)
-	const put = "PUT /short HTTP/1.1\r\nHost: x\r\n"
+	const put = "PUT /short HTTP/1.1\r\nHost: localhost\r\n"
 	bodies := []string{
 		"Content-Length: 1000\r\n\r\nonly this", "Content-Length: 1000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n9\r\nonly this\r\n",
 		"Transfer-Encoding: chunked\r\n\r\n1000\r\nonly this", "Transfer-Encoding: chunked\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n0\r\n",

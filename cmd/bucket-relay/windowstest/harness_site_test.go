@@ -13,6 +13,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/credentials"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/wine"
 )
@@ -156,10 +157,12 @@ func (s *site) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// api returns a client for the site's admin API.
+// api returns a client for the site's admin API. Windows cannot tell its user, so it presents the local token of the
+// site or of the service.
 func (s *site) api() *httpapi.Client {
 	s.t.Helper()
-	client, err := httpapi.NewClient(s.addr)
+	token := credentials.LocalToken(filepath.Join(s.dir, "data"), s.pc.DriveC("ProgramData", "bucket-relay", "data"))
+	client, err := httpapi.NewClientWith(httpapi.Access{LocalToken: token}, s.addr)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -12,10 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-const (
-	// cookiePrefix makes browsers accept the cookie only over HTTPS, and send it to no other host.
-	cookiePrefix = "__Host-bucket-relay-"
-)
+// securePrefix makes browsers accept a cookie only over HTTPS, and send it to no other host.
+const securePrefix = "__Host-"
 
 // remedyLogin is read in a browser, which may be on any machine.
 var remedyLogin = message.Format("run %s on the node for a new link", message.Run("page").Mention())
@@ -32,13 +30,14 @@ type Sessions struct {
 // New returns a node's Sessions. authorize is the function of its admin API, and may be nil. publicAddress
 // returns the host:port at which other machines reach the page, or "" if it is unknown. It may be nil too.
 func New(authorize httpapi.Authorize, publicAddress func() string) *Sessions {
-	return &Sessions{authorize: authorize, publicAddress: publicAddress, cookieName: cookiePrefix + rand.Text()[:8]}
+	return &Sessions{authorize: authorize, publicAddress: publicAddress, cookieName: securePrefix + "bucket-relay-" + rand.Text()[:8]}
 }
 
 // NewLocal is like [New], for a node that has no HTTPS. authorize must reject every request from another machine.
 func NewLocal(authorize httpapi.Authorize) *Sessions {
 	s := New(authorize, nil)
 	s.isLocal = true
+	s.cookieName = strings.TrimPrefix(s.cookieName, securePrefix)
 	return s
 }
 
@@ -66,7 +65,7 @@ func (s *Sessions) newLoginLink(w http.ResponseWriter, r *admin.Request) error {
 	if s.publicAddress != nil {
 		link.Address = s.publicAddress()
 	}
-	// Every local user may read a local page and can invent an Authorization header, but must not use up its logins.
+	// A client in plain_from may read a local page and can invent an Authorization header, but must not use up its logins.
 	needsLogin := s.authorize != nil && (!s.isLocal || r.Authorize(httpapi.RightOperate, "") == nil)
 	if authorization != "" && needsLogin {
 		code, ok := s.logins.newLink(grant{authorization, mayInvite}, r.Caller().Token)
@@ -122,7 +121,7 @@ func (s *Sessions) setCookie(w http.ResponseWriter, value string, lifetime time.
 		Value:    value,
 		Path:     "/",
 		MaxAge:   int(lifetime.Seconds()),
-		Secure:   true,
+		Secure:   !s.isLocal,
 		HttpOnly: true,
 		SameSite: http.SameSiteLaxMode,
 	})

@@ -25,7 +25,7 @@ const (
 	TableFile    = "table.json"  // the last known table, used when the node starts alone
 	SitesFile    = "sites.json"  // a member's list of client nodes; see package fleet
 	CopiesDir    = "copies"      // the default outboxes of copied directories; package config repeats the name
-	// LocalTokenFile has the secret that local commands need to change a site. Each start of the site replaces it.
+	// LocalTokenFile has the secret with which local commands use a node without the network key. Each start replaces it.
 	LocalTokenFile = "local.token"
 	// PermitFile lets a member form a new network. It is empty. init creates it, and the member removes it once it has a network.
 	PermitFile = "may-bootstrap"

@@ -56,9 +56,9 @@ func (n LocalNode) MayBe(nodeID, name string) bool {
 	return err == nil && id.NodeID == nodeID
 }
 
-// LocalToken returns the function for [httpapi.Access.LocalToken], for a site that has one of the given data
-// directories. It reads the token for each request, because every start of the site replaces the token. Without access
-// to the file, the command can still read the site's state, and the site explains why it rejects a change.
+// LocalToken returns the function for [httpapi.Access.LocalToken], for a node that has one of the given data
+// directories. It reads the token for each request, because every start of the node replaces the token. Without access
+// to the file, the command sends no token, and the node explains why it rejects a request.
 // The first readable token is used, and only for an address of this machine.
 func LocalToken(dirs ...string) func(ctx context.Context, address string) string {
 	return func(ctx context.Context, address string) string {

@@ -32,7 +32,7 @@ const (
 
 // Find returns a command's credentials for a network that has a network key: the token in the
 // file $BUCKET_RELAY_TOKEN_FILE, or else the token that a local node keeps for commands. Without a
-// token the command uses plain HTTP, like a node without a network key, and presents [LocalToken] to a site.
+// token the command uses plain HTTP, like a node without a network key, and presents [LocalToken].
 func Find() (httpapi.Access, error) { return FindIn(dataDirs()...) }
 
 // FindUnconfigured is like Find, for a local node that the configuration file does not describe.

@@ -36,8 +36,7 @@ until you log out or the node restarts.
 
 The session has the rights of the command's token, limited to what the page
 does. On a node's machine, run the command as root or as the node's user. If the
-page needs no login, the command prints its plain address. Without a login, the
-page of a site is read-only.
+page needs no login, the command prints its plain address.
 
 The session may invite sites only with --invite, because an invitation stays
 valid after the session has ended.
