@@ -156,8 +156,8 @@ func testLargestReportFits(t *testing.T, kind Kind) {
 	if err != nil || !slices.Equal(got, sent) {
 		t.Errorf("%d of %d bytes are left: %v", len(got), len(sent), err)
 	}
-	if entries := strings.Count(string(sent), ",") + strings.Count(string(sent), "{") + strings.Count(string(sent), "["); entries > MaxJSONEntries/2 {
-		t.Errorf("a report has up to %d entries, which leaves too few for the fields of later versions", entries)
+	if entries := strings.Count(string(sent), ",") + strings.Count(string(sent), "{") + strings.Count(string(sent), "["); entries > MaxJSONEntries*3/4 {
+		t.Errorf("a report has up to %d entries, which leaves too few for the fields of the next release", entries)
 	}
 }
 

@@ -44,7 +44,7 @@ func TestEachThatCannotTrackFilesIsReportedOnlyWithTheSetting(t *testing.T) {
 	}
 	r.cfg.Acknowledge = config.AcknowledgeProcessed
 	s := in.Statuses()[0]
-	if len(s.Issues) != 2 || !strings.Contains(s.Issues[0].Remedy, "upgrade") || s.Issues[1].Files != 2 ||
+	if len(s.Issues) != 2 || !strings.Contains(s.Issues[0].Remedy, "converts its journal") || s.Issues[1].Files != 2 ||
 		len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "no hard links") {
 		t.Errorf("with the setting: %+v, %q", s.Issues, s.Warnings)
 	}
