@@ -38,7 +38,7 @@ collectors:
   - id: json_consumer_1
     cluster: cluster1
     spool: /srv/json-consumer/in # the inbox
-    on_conflict: suffix          # if a.json exists, publish a~2.json; or reject, replace (newer wins)
+    # on_conflict: replace       # overwrite a.json instead of publishing a~2.json; or suffix, reject
     file_mode: "0640"            # the consumer must be able to read the files
     # file_group: consumers
     # max_file_size: 2GiB        # default: limited only by free space

@@ -21,6 +21,15 @@ type Account struct {
 	Counting bool `json:"counting,omitempty"`
 	// Jobs is omitted until an inbox has asked the open outbox to retain a file.
 	Jobs Jobs `json:"jobs,omitzero"`
+	// KeptBoth is omitted unless a copied file has met another file in an inbox within the last day.
+	KeptBoth KeptBoth `json:"kept_both,omitzero"`
+}
+
+// KeptBoth counts the deliveries that have met another file under their names. The inbox has kept both files.
+type KeptBoth struct {
+	Files  int    `json:"files"`
+	Name   string `json:"name"`   // of the last such file
+	Beside string `json:"beside"` // the numbered name that it or the other file has received
 }
 
 // Files returns the number of files that are not left out.

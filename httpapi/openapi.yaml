@@ -1479,6 +1479,7 @@ components:
         superseded: { type: boolean, description: the inbox has kept a newer version instead of this file }
         harmless: { type: boolean, description: 'that version has the same content, or comes from the same outbox' }
         winner: { type: string, description: 'the sender of that version, unless it is harmless' }
+        beside: { type: string, description: 'a copied file has met another file under its name, and one of the two has received this numbered name' }
         settled: { type: boolean, description: 'the file was delivered long ago, and the collector only knows its id' }
     Credentials:
       description: The certificate of a client node, and the public parts of the network keys.
@@ -1524,6 +1525,7 @@ components:
         left_s: { type: number, description: 'the time that the files to go need at that speed' }
         counting: { type: boolean, description: 'Set while the directory may have more entries, because a scan has not ended or cannot see all of them.' }
         jobs: { $ref: '#/components/schemas/Jobs' }
+        kept_both: { $ref: '#/components/schemas/KeptBoth' }
     Activity:
       description: 'The response to GET /v1/activity: the node''s traffic in the last hour. The node keeps it in memory, so it starts empty after a restart.'
       type: object
@@ -2174,6 +2176,14 @@ components:
         failed: { type: integer, description: 'files that have failed at the sender or at their consumers' }
         per_s: { type: number, description: 'How many files end each second, over the last 30 seconds or the last 20 changes. It is omitted while unknown.' }
         left_s: { type: number, description: 'the time that the files to go need at that rate' }
+    KeptBoth:
+      description: 'Counts the deliveries that have met another file under their names. The inbox has kept both files.'
+      type: object
+      required: [files, name, beside]
+      properties:
+        files: { type: integer }
+        name: { type: string, description: 'of the last such file' }
+        beside: { type: string, description: 'the numbered name that it or the other file has received' }
     KeyCarried:
       description: 'The response to POST /v1/keys/carry. It omits the devices that already use the new network key.'
       type: object

@@ -37,6 +37,9 @@ type Arrival struct {
 	// Confirmed is the highest tally that the inbox has stated to the item's outbox, or nil if that outbox keeps none.
 	// The collector sets it.
 	Confirmed *Tally
+	// Source identifies the item's copied directory among the directories of its sender. It is "" for a moved file, and if
+	// the sender has version 0.12.0 or earlier. The collector sets it.
+	Source string
 	// Sender is set by the collector that has authenticated the upload. It is never transmitted.
 	Sender Sender
 	// From is the name under which the consumer knows the sender, or "" for none. The collector sets
@@ -59,6 +62,9 @@ type Arrival struct {
 	// IgnoresLimit exempts the item from [ErrAtLimit], because its sender would lose a rejected file.
 	IgnoresLimit bool
 }
+
+// IsCopied reports whether the item comes from a copied directory. Only such a sender keeps tallies.
+func (a Arrival) IsCopied() bool { return a.Source != "" || a.Confirmed != nil }
 
 // Staging is a file that an inbox is receiving. It is not safe for concurrent use. Exactly one of
 // Publish, Keep, Drop and the inbox's PublishAll ends it. Later calls have no effect, so Drop can
@@ -135,6 +141,9 @@ type Receipt struct {
 	Harmless bool `json:"harmless,omitempty"`
 	// Winner is the [Arrival.From] of a kept version that is not harmless, or [UnknownSender].
 	Winner string `json:"winner,omitempty"`
+	// Beside is set if a copied file has met another file under its name, and the inbox has kept both. It is the numbered
+	// name that one of the two has received.
+	Beside string `json:"beside,omitempty"`
 	// UsesPositions reports that the collector orders versions by [Arrival.Position]. The link sets it.
 	UsesPositions bool `json:"-"`
 	// Duplicate reports that the item had been published before. The receipt repeats the first one.

@@ -13,6 +13,7 @@ import (
 //	<id> <modification time>   only in an inbox that replaces files
 //	^<arrival> <position>      the same; microseconds since 1970, and the [Position] if it is known
 //	!                          the same, and only with [Arrival.Wins]
+//	$<name> <content> <source> the same, and only for a copied file; two hashes, and [Arrival.Source]
 //	#<tracking id>             only in an inbox that acknowledges processed files
 //	=<file id>                 the same, or for the output of a worker; each derives an id for other files
 //	><id seed>                 only for the output of a worker
@@ -27,6 +28,8 @@ const (
 	PositionTag = "\n^"
 	// WinsTag is the line of a tag that stands for [Arrival.Wins].
 	WinsTag = "\n!"
+	// CopyTag precedes the line of a tag by which an inbox recognizes an unchanged version of a copied file.
+	CopyTag = "\n$"
 	// TrackingTag precedes the [TrackingID] in a tag.
 	TrackingTag = "\n#"
 	// FileIDTag precedes the [FileID] in a tag.

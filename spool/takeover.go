@@ -48,7 +48,7 @@ type Takeover struct {
 	HashesAhead bool
 	// IsTallied is set by a sender whose record will rely on the identical files. The query then counts in the [Tally].
 	IsTallied bool
-	// Origin has the fields Sender, From and Hops, which the collector sets.
+	// Origin has the fields Sender, From, Hops, Source and Confirmed, which the collector sets.
 	Origin Arrival
 }
 

@@ -19,7 +19,7 @@ func TestVerifyPrintsEachInbox(t *testing.T) {
 		"  missing: b",
 		`  differs: a\x1b`,
 		"  and 260 more",
-		"  note: if other senders use this inbox, a missing file may be there as another sender's file, which --repair would replace",
+		"  note: if other senders use this inbox, a missing file may be there as another sender's file, which --repair overwrites only in an inbox with `replace`, or with `tree` before version 0.13.0",
 		"/srv/A: not verified on c: it is numbered",
 		"/srv/A: not verified in the cluster pool: it is shared")
 }

@@ -61,6 +61,8 @@ type ClientConfig struct {
 	NodeID string
 	// Name, unless empty, is the name that the sender states. It must satisfy [fsm.CheckIdent].
 	Name string
+	// Source, unless empty, identifies the copied directory that all files come from. It must satisfy [fsm.CheckIdent].
+	Source string
 	// MaxIdle is the number of idle connections kept per collector; 0 means 30. It does not limit
 	// the requests in flight.
 	MaxIdle int
@@ -83,6 +85,7 @@ type ClientConfig struct {
 type Client struct {
 	nodeID  string
 	name    string
+	source  string
 	access  httpapi.Access
 	peers   *peers
 	tallies Tallies         // may be nil
@@ -111,6 +114,7 @@ func NewClient(cfg ClientConfig) *Client {
 	c := &Client{
 		nodeID:  cfg.NodeID,
 		name:    cfg.Name,
+		source:  cfg.Source,
 		access:  cfg.Access,
 		peers:   known,
 		tallies: cfg.Tallies,
@@ -318,6 +322,9 @@ func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.
 		method == methodPatched
 	if c.name != "" && mayCarryFiles {
 		req.Header.Set(headerSender, c.name)
+	}
+	if c.source != "" && (mayCarryFiles || method == methodAsk) {
+		req.Header.Set(headerSource, c.source)
 	}
 	if to.Network != "" && to.Collector != "" {
 		req.Header.Set(headerTo, to.Network+"/"+to.Collector)

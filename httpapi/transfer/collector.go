@@ -277,6 +277,7 @@ func (c *Collector) dispatch(r *http.Request, body io.Reader) (responseFunc, err
 type requestSender struct {
 	credentials spool.Sender
 	statedName  string
+	source      string
 	tally       statedTally
 	request     *http.Request
 }
@@ -286,6 +287,7 @@ func senderOf(r *http.Request, credentials spool.Sender) (requestSender, error) 
 	s := requestSender{credentials: credentials, request: r}
 	p := headerParser{h: r.Header}
 	p.read(headerSender, func(name string) error { s.statedName = name; return fsm.CheckIdent(name) })
+	p.read(headerSource, func(source string) error { s.source = source; return fsm.CheckIdent(source) })
 	p.read(headerTally, s.tally.parse)
 	return s, p.err
 }
@@ -293,6 +295,7 @@ func senderOf(r *http.Request, credentials spool.Sender) (requestSender, error) 
 // attribute records the sender of a file in its arrival.
 func (c *Collector) attribute(a *spool.Arrival, s requestSender) {
 	a.Sender = s.credentials
+	a.Source = s.source
 	a.Confirmed = s.tally.confirmed
 	if c.cfg.NameSender != nil {
 		a.From = c.cfg.NameSender(s.credentials, s.statedName, lastHop(a.Hops))

@@ -227,7 +227,7 @@ func encodeCompactResults(collector string, results []spool.Result) []byte {
 	for i, result := range results {
 		r := &results[i].Receipt
 		isPublishedNow := result.Err == nil && !r.Duplicate && !r.Superseded
-		if isPublishedNow && r.PublishedAs == r.Name {
+		if isPublishedNow && r.PublishedAs == r.Name && r.Beside == "" {
 			list.add(r.ID, r.Size, &r.SHA256)
 			continue
 		}

@@ -68,7 +68,7 @@
 //	{"status":507,"code":"full",…}
 //
 // The first line says how many files have a result. A file is listed, by its index, if it was
-// rejected, superseded, delivered before or published under another name. Its line follows, as in the response
+// rejected, superseded, delivered before, or has caused a numbered name. Its line follows, as in the response
 // to a multipart batch. All other files are published, and sha256 is the SHA-256 of the file list of
 // their receipts.
 //
@@ -163,6 +163,10 @@
 // The type of a compact batch with positions ends in "; positions=1". If the inbox keeps a newer version, the receipt
 // has "superseded":true, and either "harmless":true or the name of that version's sender in "winner".
 // With "Relay-Wins: ?1", a file replaces the version of any other outbox. A compact batch cannot state that.
+//
+// The sender of a copied directory adds "Relay-Source: <id>" to its deliveries and comparisons; see [spool.Arrival.Source].
+// Versions up to 0.12.0 ignore it. If a copied file meets another file and the inbox keeps both, the receipt has the
+// numbered name of one of them in "beside".
 //
 // # Trees
 //

@@ -30,6 +30,7 @@ const (
 	headerRun               = "Relay-Run"
 	headerHops              = "Relay-Hops"
 	headerSender            = "Relay-Sender" // applies to the whole request: the name that the sender states
+	headerSource            = "Relay-Source" // applies to the whole request: see spool.Arrival.Source
 	headerSettled           = "Relay-Settled"
 	headerTo                = "Relay-To" // applies to the whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"

@@ -221,6 +221,9 @@ func validateReceipt(r spool.Receipt, status int) (spool.Receipt, error) {
 	if r.Winner != "" && spool.CheckName(r.Winner) != nil { // the sender stores and prints it
 		r.Winner = spool.UnknownSender
 	}
+	if r.Beside != "" && spool.CheckTreePath(r.Beside) != nil { // likewise
+		r.Beside = r.Name
+	}
 	r.Duplicate = status == http.StatusOK
 	return r, nil
 }

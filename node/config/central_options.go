@@ -40,7 +40,7 @@ type InboxOption struct {
 // InboxOptions returns all options. An option must not name a path or a command.
 func InboxOptions() []InboxOption {
 	return []InboxOption{
-		{Name: OptionReplace, Setting: "on_conflict: replace", Off: "suffix", apply: func(c *Collector) { c.OnConflict = "replace" }},
+		{Name: OptionReplace, Setting: "on_conflict: replace", apply: func(c *Collector) { c.OnConflict = "replace" }},
 		{Name: OptionBySender, Setting: "by_sender: true", Off: "false", apply: func(c *Collector) { c.BySender = true }},
 		{
 			Name:    OptionProcessed,

@@ -35,20 +35,19 @@ type Collector struct {
 	Port int `setting:"port"`
 	// Spool is the absolute path of the inbox, an existing directory.
 	Spool string `setting:"-"`
-	// OnConflict is what happens to a file whose name is taken: "suffix"
-	// (default), "reject" or "replace".
+	// OnConflict is what happens to a file whose name is taken: "suffix", "reject" or "replace". The default is empty;
+	// see [inbox.ConflictUpdate].
 	OnConflict string `setting:"on_conflict"`
 	// Subdirectories accepts files for subdirectories of the inbox, and creates them as needed.
 	Subdirectories bool `setting:"subdirectories"`
-	// Tree also accepts hidden files, empty directories and the executable bit. It implies Subdirectories and the
-	// OnConflict "replace".
+	// Tree also accepts hidden files, empty directories and the executable bit. It implies Subdirectories.
 	Tree bool `setting:"tree"`
 	// Results keeps one complete, current run of each job that sends its results here. It implies Subdirectories.
 	Results bool `setting:"results"`
 	// BySender publishes each file in a directory that has the name of its sender.
 	BySender bool `setting:"by_sender"`
 	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories, BySender and
-	// any OnConflict but the default.
+	// any OnConflict but "suffix".
 	Numbered bool `setting:"numbered"`
 	// Acknowledge says when a sender may delete a file: [AcknowledgePublished], the default, or
 	// [AcknowledgeProcessed], which excludes the OnConflict "replace".
@@ -94,7 +93,10 @@ func SupportsProcessed(dir string) bool { return inbox.CheckTags(dir) == nil }
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
 
 // KeepsFiles reports whether the readers of the inbox usually leave its files in place.
-func (c Collector) KeepsFiles() bool { return c.OnConflict == "replace" || c.Results }
+func (c Collector) KeepsFiles() bool { return c.IsMirror() || c.Results }
+
+// IsMirror reports whether the inbox is meant to hold its senders' files under their exact names.
+func (c Collector) IsMirror() bool { return c.Tree || c.OnConflict == "replace" }
 
 // HasOption reports whether the collector's settings amount to an inbox option.
 func (c Collector) HasOption(name string) bool { return slices.Contains(c.options(), name) }
@@ -109,7 +111,7 @@ func (c Config) ListedCollectors() []Collector {
 }
 
 func defaultCollector() Collector {
-	return Collector{OnConflict: "suffix", Acknowledge: AcknowledgePublished, FileMode: 0o640}
+	return Collector{Acknowledge: AcknowledgePublished, FileMode: 0o640}
 }
 
 // defaultAddress is the listen address of a collector without a configured address.
@@ -220,7 +222,9 @@ func (c Config) checkCollector(ps *Problems, i int) {
 		}
 	}
 	c.checkListing(k, col)
-	k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
+	if col.OnConflict != "" {
+		k.oneOf("on_conflict", col.OnConflict, "suffix", "reject", "replace")
+	}
 	switch {
 	case col.Results:
 		checkResults(k, col)

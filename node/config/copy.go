@@ -53,6 +53,9 @@ func (c Config) DefaultSpoolOf(copied string) string {
 	return filepath.Join(c.DataDir, CopiesDir, c.dirID(copied))
 }
 
+// SourceID identifies a copied directory among the directories of its node, also after the loss of data_dir.
+func (u Uploader) SourceID() string { return filepath.Base(u.DefaultSpool) }
+
 // dirID returns the name under which the data directory keeps the state of a directory.
 func (c Config) dirID(path string) string {
 	if c.isOnWindows() {
@@ -174,13 +177,10 @@ func ReadAccessRemedy(user string) message.Text {
 // one of the [InboxOptions] or the centre's settings, because hidden and executable files can run code.
 const OptionTree = "tree"
 
-// withTree returns the collector with the settings that Tree implies, except for the settings that its entry states.
+// withTree returns the collector with the setting that Tree implies, unless its entry states that setting.
 func (c Collector) withTree(isGiven func(setting string) bool) Collector {
 	if c.Tree && !isGiven("subdirectories") {
 		c.Subdirectories = true
-	}
-	if c.Tree && !isGiven("on_conflict") {
-		c.OnConflict = "replace"
 	}
 	return c
 }
@@ -202,7 +202,7 @@ func checkTreeInbox(k checker, col Collector) {
 	if !col.Subdirectories {
 		k.problem("subdirectories", "remove subdirectories", "subdirectories: false contradicts tree, which includes them")
 	}
-	if col.OnConflict != "replace" {
+	if col.OnConflict != "" && col.OnConflict != "replace" {
 		k.contradiction("on_conflict", OptionTree, remedy, "on_conflict: %s contradicts tree, which replaces older versions", col.OnConflict)
 	}
 	if col.Numbered {

@@ -73,7 +73,7 @@ func TestSiteDerivesSpoolsFromItsToken(t *testing.T) {
 		"no setting":     {"", "unmet(collect:b,false) unmet(send:a,false)"},
 		"opted out":      {"managed: false\n", "unmet(collect:b,false) unmet(send:a,false)"},
 		"own outbox":     {withBaseDir + "uploaders: [{spool: own, nexthop: [{match: x, cluster: a}]}]", "own[a] srv/in/b<b,replace"},
-		"own inbox":      {withBaseDir + "collectors: [{spool: own, cluster: b}]", "srv/out/a[a] own<b,suffix overridden(b)"},
+		"own inbox":      {withBaseDir + "collectors: [{spool: own, cluster: b}]", "srv/out/a[a] own<b, overridden(b)"},
 		"test of the only own outbox": {
 			withBaseDir + "uploaders: [{spool: own, nexthop: [{match: x, cluster: c}]}]\ntests: [{name: x, cluster: c}]", "own[c] srv/out/a[a] srv/in/b<b,replace",
 		},
@@ -127,11 +127,11 @@ func TestInboxHasAllOptionsOfTheTokenOrSaysWhyNot(t *testing.T) {
 		token          keyring.Token
 		settings, want string
 	}{
-		{with(1, OptionProcessed), plain, "own<b,suffix overridden(b)"},
-		{with(1, OptionProcessed), processed, "own<b,suffix"},
-		{with(2), processed, "own<b,suffix overridden(b)"},
-		{with(0), processed, "own<b,suffix"},
-		{with(1, "future"), plain, "own<b,suffix overridden(b)"},
+		{with(1, OptionProcessed), plain, "own<b, overridden(b)"},
+		{with(1, OptionProcessed), processed, "own<b,"},
+		{with(2), processed, "own<b, overridden(b)"},
+		{with(0), processed, "own<b,"},
+		{with(1, "future"), plain, "own<b, overridden(b)"},
 		{with(1, "future"), withBaseDir, "unmet(collect:b,true)"},
 	} {
 		if got := describeSpools(mustLoadSite(t, tc.token, tc.settings)); got != tc.want {
@@ -174,9 +174,9 @@ func TestListedInboxFollowsItsRight(t *testing.T) {
 		token keyring.Token
 		want  string
 	}{
-		{keyring.Token{ID: "1", Scopes: []string{"send:*"}}, "own<b,suffix"}, // a mistake in the file, which the node reports
+		{keyring.Token{ID: "1", Scopes: []string{"send:*"}}, "own<b,"}, // a mistake in the file, which the node reports
 		{keyring.Token{ID: "1", Scopes: []string{"send:*"}, Revision: 1}, ""},
-		{keyring.Token{ID: "1", Scopes: []string{"collect:b"}, Revision: 2}, "own<b,suffix"},
+		{keyring.Token{ID: "1", Scopes: []string{"collect:b"}, Revision: 2}, "own<b,"},
 	} {
 		if c = c.WithRights(step.token); describeSpools(c, dir) != step.want {
 			t.Errorf("revision %d: got %q, want %q", step.token.Revision, describeSpools(c, dir), step.want)

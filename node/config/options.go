@@ -318,9 +318,8 @@ func (u Uploader) ChosenOptions() []string {
 func (c Collector) ChosenOptions() []string {
 	short := c.options()
 	defaults := defaultCollector().withOptions(short)
-	if c.Tree { // it implies two settings
+	if c.Tree {
 		defaults.Subdirectories = true
-		short = slices.DeleteFunc(short, func(name string) bool { return name == OptionReplace })
 	}
 	o := InboxSchema().without("an inbox", "id", "address", "port").differences(reflect.ValueOf(c), reflect.ValueOf(defaults))
 	return append(short, o.Words()...)

@@ -141,7 +141,7 @@ func (r *role) endpoint() transfer.Inbox {
 
 // baseOpener returns transfer.CollectorConfig.OpenBase. Only an inbox that replaces files accepts patches.
 func (r *role) baseOpener() func(spool.Arrival) (spool.Base, error) {
-	if inbox.Conflict(r.cfg.OnConflict) != inbox.ConflictReplace {
+	if !r.cfg.IsMirror() {
 		return nil
 	}
 	return func(a spool.Arrival) (spool.Base, error) { return r.inbox.Load().OpenBase(a) }

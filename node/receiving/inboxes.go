@@ -177,7 +177,7 @@ func (in *Inboxes) Open(
 		Jobs:           in.newJobs(r, log),
 		Pause:          func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
-	if inbox.Conflict(c.OnConflict) == inbox.ConflictReplace {
+	if c.IsMirror() {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)
 	}
 	r.server = access.NewServer(context.Background(), handler, log)

@@ -39,6 +39,8 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 	if r.copying != nil {
 		a.remedies = map[string]message.Text{copydir.Unaccepted.Text: acceptRemedy(copied.Unaccepting)}
 		a.addLosses(copied.Losses, r.cfg.Copy)
+		kept := r.outbox.Conflicts().Kept()
+		a.KeptBoth = httpapi.KeptBoth{Files: kept.Files, Name: kept.Name, Beside: kept.Beside}
 		a.pendingLoss = copied.PendingLoss
 		a.addEntries(copied.Stats)
 		a.Delivered = copied.Account.Delivered.Files

@@ -101,6 +101,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 			return nil, errors.Join(err, ob.Close())
 		}
 		client.Tallies = tallies
+		client.Source = c.SourceID()
 	}
 	links := httplink.NewPool(client)
 	var rate *link.RateLimit

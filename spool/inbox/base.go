@@ -20,7 +20,7 @@ func (in *Inbox) OpenBase(a spool.Arrival) (spool.Base, error) {
 		return nil, err
 	}
 	defer in.index.leave()
-	if in.cfg.OnConflict != ConflictReplace {
+	if !in.cfg.isMirror() {
 		return nil, errNoReplace
 	}
 	if err := errors.Join(in.layout.checkPath(a.Name), in.layout.checkSenderPath(a),

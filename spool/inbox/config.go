@@ -17,7 +17,10 @@ type Conflict string
 
 // The conflict policies.
 const (
-	// ConflictSuffix publishes a.json as a~2.json. The default.
+	// ConflictUpdate is the default. A file from a copied directory replaces an unchanged earlier version of itself, and
+	// destroys no other file; see update.go. For a moved file, it is like ConflictSuffix.
+	ConflictUpdate Conflict = ""
+	// ConflictSuffix publishes a.json as a~2.json.
 	ConflictSuffix Conflict = "suffix"
 	// ConflictReject rejects the item with ErrNameTaken.
 	ConflictReject Conflict = "reject"
@@ -31,13 +34,12 @@ type Config struct {
 	// Dir is the inbox directory. It must exist. Open creates <Dir>/.relay, which must be on the
 	// same file system.
 	Dir string
-	// OnConflict is ConflictSuffix when empty.
+	// OnConflict decides about a name that is in use. Without Tree, the default is ConflictSuffix.
 	OnConflict Conflict
 	// Subdirectories accepts names that are paths (see spool.CheckPath) and creates their
 	// directories.
 	Subdirectories bool
-	// Tree accepts hidden names, directories and executable files; see spool.CheckTreePath. It implies Subdirectories
-	// and ConflictReplace.
+	// Tree accepts hidden names, directories and executable files; see spool.CheckTreePath. It implies Subdirectories.
 	Tree bool
 	// Results keeps one complete run of each job; see [spool.Run]. It implies Subdirectories, and excludes Tree, BySender,
 	// Numbered and AcknowledgeProcessed. ConflictReplace lets a result replace a file that is no result.
@@ -119,12 +121,11 @@ type seams struct {
 func (c Config) withDefaults() Config {
 	if c.Tree {
 		c.Subdirectories = true
-		c.OnConflict = ConflictReplace
 	}
 	if c.Results {
 		c.Subdirectories = true
 	}
-	if c.OnConflict == "" {
+	if c.OnConflict == ConflictUpdate && !c.Tree {
 		c.OnConflict = ConflictSuffix
 	}
 	if c.FileMode == 0 {
@@ -183,14 +184,14 @@ func (c Config) validate() error {
 	if c.Numbered && (c.hasDirectories() || c.OnConflict != ConflictSuffix) {
 		return fmt.Errorf("inbox %s: a numbered inbox has no subdirectories and no conflict policy", c.Dir)
 	}
-	if c.AcknowledgeProcessed && c.OnConflict == ConflictReplace {
+	if c.AcknowledgeProcessed && c.isMirror() {
 		return fmt.Errorf("inbox %s: an inbox that replaces unread files cannot acknowledge processed files", c.Dir)
 	}
 	if contradictsResults := c.Tree || c.BySender || c.AcknowledgeProcessed; c.Results && contradictsResults {
 		return fmt.Errorf("inbox %s: an inbox for results is no tree, has no directories for senders, and does not acknowledge processed files", c.Dir)
 	}
 	switch c.OnConflict {
-	case ConflictSuffix, ConflictReject, ConflictReplace:
+	case ConflictUpdate, ConflictSuffix, ConflictReject, ConflictReplace:
 		return nil
 	}
 	return fmt.Errorf("inbox %s: unknown conflict policy %q", c.Dir, c.OnConflict)
@@ -198,3 +199,11 @@ func (c Config) validate() error {
 
 // hasDirectories reports whether the inbox publishes files below its root.
 func (c Config) hasDirectories() bool { return c.Subdirectories || c.BySender }
+
+// isMirror reports whether the inbox is meant to hold its senders' files under their exact names.
+func (c Config) isMirror() bool { return c.Tree || c.OnConflict == ConflictReplace }
+
+// updates reports whether an arrival is an update; see update.go.
+func (c Config) updates(k itemKey, a spool.Arrival) bool {
+	return c.OnConflict == ConflictUpdate && a.IsCopied() && hasVersion(k, a) && !spool.IsDirectory(a.Name)
+}

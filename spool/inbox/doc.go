@@ -33,6 +33,7 @@
 //	syncer         sync.go                 makes stage files durable
 //	publisher      publish.go, failure.go  publishes groups, and reopens the inbox after a disk error
 //	renamer        renamer.go              resolves name conflicts and renames a group into the inbox
+//	               update.go               decides what a copied file may overwrite, and sets other files aside
 //	obstacleSet    obstacle*.go            classifies the errors of a path, and finds the entry that causes them
 //	numbering      numbered.go             gives files their numbers
 //	ledger         ledger*.go, row.go      records the published items
@@ -152,8 +153,8 @@
 //	expiry     t (8) k → nothing    t: expiry time; only for 'f'
 //	marks      spool (16) epoch (8) → 01 | seq (8) | checksum (4)
 //	owners     spool (16) → 01 | name | 00 | node id | checksum (4); absent until the first binding
-//	tallies    spool (16) → 01 | rollbacks (8) | files (8) | checksum (4); only with ConflictReplace
-//	tags       path, inode number (8) → tag; only with ConflictReplace and without extended attributes
+//	tallies    spool (16) → 01 | rollbacks (8) | files (8) | checksum (4); only with Tree or ConflictReplace
+//	tags       path, inode number (8) → tag; only in an inbox that replaces files and lacks extended attributes
 //
 //	row  01 | size (8) | sha-256 (32) | expiry time or 0 (8)
 //	     | length (2) name | length (2) published name; empty if the same
@@ -162,6 +163,7 @@
 //	     | 02, only for an 'i' that must be published in order
 //	     | provenance, only in a PREPARED row; absent in rows of version 0.4.0 or earlier
 //	     | 04 and length (2) the winner, only for a superseded item; absent in rows of version 0.8.0 or earlier
+//	     | 05 and length (2) a numbered name, only for an update that has met another file
 //	     | checksum (4)
 //
 //	provenance  03 | time in microseconds (8) | 01 if a possible duplicate, else 00

@@ -120,7 +120,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	}
 	in.layout = layout{cfg: &in.cfg, dirs: d}
 	in.parts = partStore{cfg: &in.cfg, dirs: d, index: in.index, log: in.log}
-	tagsInLedger := cfg.OnConflict == ConflictReplace && (d.hasWindowsNames || lacksTags(cfg.Dir))
+	tagsInLedger := cfg.isMirror() && (d.hasWindowsNames || lacksTags(cfg.Dir))
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
 	in.publisher = newPublisher(in)

@@ -131,7 +131,7 @@ func (l layout) checkWindowsPath(wanted string) error {
 	if err := spool.CheckWindowsPath(wanted); err != nil {
 		return fmt.Errorf("%w%s", err, relation)
 	}
-	replaces := l.cfg.OnConflict == ConflictReplace
+	replaces := l.cfg.isMirror()
 	if !replaces {
 		wanted = path.Dir(wanted)
 	}
@@ -152,7 +152,7 @@ func (l layout) checkWindowsPath(wanted string) error {
 
 // checkSpelling is checkWindowsPath for a file system that stores every name and has no short names.
 func (l layout) checkSpelling(wanted string) error {
-	if l.cfg.OnConflict != ConflictReplace {
+	if !l.cfg.isMirror() {
 		return nil
 	}
 	listed, err := l.dirs.root.ListedPath(wanted)

@@ -76,6 +76,7 @@ func TestStoredRowKeepsTheDirectoryOfItsSender(t *testing.T) {
 	wantErr(t, "decode", err, nil)
 	names := newRenamer(in)
 	names.checkFirst = true // as in renumber
-	wantErr(t, "choose", names.choose(&r), nil)
-	want(t, "the new name", r.publishedAs, "a/x~2")
+	s := &staging{row: r}
+	wantErr(t, "choose", names.choose(s), nil)
+	want(t, "the new name", s.row.publishedAs, "a/x~2")
 }

@@ -113,7 +113,7 @@ func TestTreeInboxRejectsShortNames(t *testing.T) {
 
 func TestTreeEntriesStayInTheInbox(t *testing.T) {
 	t.Parallel()
-	in, dir := mustTreeInbox(t, withTree)
+	in, dir := mustTreeInbox(t, func(c *Config) { c.Tree, c.OnConflict = true, ConflictReplace })
 	wantEntryResult(t, in, spool.ErrName, "../outside/x", "../outside/x/", "dir/../../outside/.x", "/", "./", "dir//")
 	wantEntryResult(t, in, spool.ErrNameTaken, "link/", "link/new/", "link/.x", "link/x.sh", "file/", "dir")
 	if err := os.Symlink("../outside/x", filepath.Join(dir, ".x.sh")); err != nil {
@@ -178,4 +178,19 @@ func failTreeAt(t *testing.T, step int, cause error, rng *rand.Rand) (isReached 
 	}
 	wantEntries(t, dir, names...)
 	return isReached
+}
+
+func TestUpdateFollowsNoLink(t *testing.T) {
+	t.Parallel()
+	in, dir := mustTreeInbox(t, withTree)
+	for seq, name := range []string{"link/x", "file/x", "dir"} {
+		a := north.arrival(uint64(seq), "new")
+		a.Name = name
+		_, err := put(in, a, "new")
+		wantErr(t, name, err, spool.ErrNameTaken)
+	}
+	wantErr(t, "link", os.Symlink("../outside/x", filepath.Join(dir, "a")), nil)
+	want(t, "the new name of the link", north.mustSend(t, in, 9, "new").Beside, "a~2")
+	target, _ := os.Readlink(filepath.Join(dir, "a~2"))
+	want(t, "its target", target, "../outside/x")
 }

@@ -64,7 +64,7 @@ type ledgerWrite struct {
 
 func (w *ledgerWrite) empty() bool {
 	rows := len(w.prepare) + len(w.undo) + len(w.forget) + len(w.delivered)
-	return rows+len(w.watermarks)+len(w.sweep)+len(w.tallies)+len(w.records) == 0
+	return rows+len(w.watermarks)+len(w.sweep)+len(w.tallies)+len(w.tags.put)+len(w.records) == 0
 }
 
 // write commits w and returns the epochs of w.sweep and w.watermarks that still have rows to drop.

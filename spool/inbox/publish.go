@@ -222,7 +222,7 @@ func (p *publisher) publishGroup(group []*staging) {
 	names := newRenamer(in)
 	names.checkFirst = p.hadConflict || hasChain(group) || hasDuplicateNames(group) // a conflict at the rename would end a chain
 	for _, s := range group {
-		s.rejection = names.choose(&s.row)
+		s.rejection = names.choose(s)
 	}
 	group = reportRejected(group)
 	in.index.recordPrepare(group)
@@ -280,7 +280,7 @@ func (p *publisher) commit(group []*staging) error {
 	}
 	w := p.pendingWrite()
 	w.tags = tags
-	if p.in.cfg.OnConflict == ConflictReplace {
+	if p.in.cfg.isMirror() {
 		w.tallies = p.in.tallies.after(group)
 	}
 	w.prepare = make([]row, 0, len(group))

@@ -80,6 +80,12 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	if err != nil {
 		return nil, err
 	}
+	for _, s := range staged {
+		s.in = in
+		if err := s.readTag(); err != nil {
+			return nil, err
+		}
+	}
 	restoreOrder(staged, w.undo)
 	done, failed, err := newRenamer(in).rename(staged, func() { disk.Crash(disk.PointRecovered) })
 	if err != nil {

@@ -39,25 +39,27 @@ func hasDuplicateNames(group []*staging) bool {
 	return len(seen) < len(group)
 }
 
-// choose sets the name under which a row is published. Most names are free, so it normally does not
+// choose sets the name under which an item is published. Most names are free, so it normally does not
 // look at the inbox, and the rename detects a conflict. It does look if n.checkFirst is set.
 //
 // On Windows, a file that another program has open cannot be replaced. That delays only its own new version: the content
 // is kept as a part, and the sender gets ErrInUse (in-use). Its retries then resume at the end of the file.
 //
 // Errors: ErrName, ErrNameTaken, ErrUnwritable, ErrInUse, ErrIO.
-func (n *renamer) choose(r *row) error {
-	err := n.assignName(r)
-	return n.in.obstacles.explain(r.path(), err)
+func (n *renamer) choose(s *staging) error {
+	err := n.assignName(s)
+	return n.in.obstacles.explain(s.row.path(), err)
 }
 
 // assignName is choose without the search for an obstacle.
-func (n *renamer) assignName(r *row) error {
+func (n *renamer) assignName(s *staging) error {
+	r := &s.row
 	if n.in.cfg.Numbered {
 		return n.in.numbers.assign(r)
 	}
 	wanted := r.path()
-	if n.in.cfg.OnConflict == ConflictReplace {
+	if n.in.cfg.OnConflict == ConflictReplace || s.isUpdate || spool.IsDirectory(wanted) {
+		n.chosen[wanted] = true
 		r.publishedAs = wanted              // a directory of that name makes the rename fail
 		if n.in.dirs.root.IsInUse(wanted) { // the rename would wait for a scanner, and so delay the whole group
 			return fmt.Errorf("replace %q: %w", wanted, spool.ErrInUse)
@@ -89,7 +91,7 @@ func (n *renamer) assignName(r *row) error {
 	if err != nil {
 		return err
 	}
-	if name != wanted && spool.CheckPath(name) != nil {
+	if name != wanted && n.in.layout.checkPath(name) != nil {
 		return fmt.Errorf("%w: %q, and the path is too long to add a number", spool.ErrNameTaken, wanted)
 	}
 	r.publishedAs = name
@@ -205,7 +207,7 @@ func (n *renamer) isTaken(name string) (bool, error) {
 // is unknown. The function between is called between any two renames, as a crash point for tests.
 func (n *renamer) rename(group []*staging, between func()) (done, failed []*staging, err error) {
 	for try := 0; len(group) > 0; try++ {
-		var taken, superseded []*staging
+		var taken, occupied, superseded []*staging
 		for i, s := range group {
 			if try+i > 0 {
 				between()
@@ -228,6 +230,8 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 				return done, failed, err
 			case errors.Is(err, fs.ErrExist) && try < maxNameAttempts:
 				taken = append(taken, s)
+			case errors.Is(err, errOccupied) && try < maxNameAttempts:
+				occupied = append(occupied, s)
 			default:
 				s.rejection = n.in.obstacles.explain(s.row.publishedAs, err)
 				failed = append(failed, s)
@@ -241,6 +245,12 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 			return done, failed, err
 		}
 		failed = append(failed, rejected...)
+		occupied, rejected, err = n.setAside(occupied)
+		if err != nil {
+			return done, failed, err
+		}
+		group = append(group, occupied...)
+		failed = append(failed, rejected...)
 	}
 	return done, failed, n.finishDirectories(done)
 }
@@ -250,7 +260,7 @@ func (n *renamer) renumber(taken []*staging) (again, rejected []*staging, err er
 	n.checkFirst = true
 	var w ledgerWrite
 	for _, s := range taken {
-		s.rejection = n.choose(&s.row)
+		s.rejection = n.choose(s)
 		if s.rejection != nil {
 			rejected = append(rejected, s)
 			continue
@@ -258,10 +268,14 @@ func (n *renamer) renumber(taken []*staging) (again, rejected []*staging, err er
 		again = append(again, s)
 		w.prepare = append(w.prepare, s.row)
 	}
-	if len(again) > 0 {
-		err = n.in.publisher.write(w)
+	if len(again) == 0 {
+		return nil, rejected, nil
 	}
-	return again, rejected, err
+	w.tags, err = n.in.tags.changesFor(again) // the ledger stores a tag under its path
+	if err != nil {
+		return nil, nil, err
+	}
+	return again, rejected, n.in.publisher.write(w)
 }
 
 // renameOne moves one item into the inbox. After an error, unpublished reports that the item is
@@ -271,8 +285,9 @@ func (n *renamer) renameOne(s *staging) (unpublished bool, err error) {
 	if spool.IsDirectory(r.name) {
 		return true, n.createDirectory(r.publishedAs)
 	}
-	from := r.key.stageName()
-	stage, root := n.in.dirs.stage, n.in.dirs.root
+	if s.isUpdate {
+		return n.update(s)
+	}
 	replace := n.in.cfg.OnConflict == ConflictReplace
 	if replace {
 		if err := n.in.layout.checkWindowsPath(r.publishedAs); err != nil { // an earlier file of the group may differ only in case
@@ -282,6 +297,14 @@ func (n *renamer) renameOne(s *staging) (unpublished bool, err error) {
 			return true, err
 		}
 	}
+	return n.move(s, replace)
+}
+
+// move is the rename of S6. Its results are those of renameOne.
+func (n *renamer) move(s *staging, replace bool) (unpublished bool, err error) {
+	r := &s.row
+	from := r.key.stageName()
+	stage, root := n.in.dirs.stage, n.in.dirs.root
 	if err = root.Put(stage, from, r.publishedAs, replace); err == nil {
 		return false, nil
 	}

@@ -178,7 +178,11 @@ type row struct {
 	inOrder    bool
 	provenance Provenance // zero in a DELIVERED row
 	supersession
+	beside string // as in spool.Receipt
 }
+
+// besideByte precedes row.beside. Version 0.12.0 ignores it and the bytes after it.
+const besideByte = 5
 
 // inOrderByte marks the row of an item from an outbox as inOrder. It is the byte after the texts.
 const inOrderByte = 2
@@ -229,6 +233,9 @@ func (r row) encode() []byte {
 		b = append(b, inOrderByte)
 	}
 	b = r.supersession.appendTo(r.provenance.appendTo(b))
+	if r.beside != "" {
+		b = appendTexts(append(b, besideByte), r.beside)
+	}
 	return binary.BigEndian.AppendUint32(b, rowSum(r.key, b))
 }
 
@@ -281,7 +288,10 @@ func decodeRow(k itemKey, b []byte) (row, error) {
 		rest = rest[1:]
 	}
 	r.provenance, rest = cutProvenance(rest)
-	r.supersession = decodeSupersession(rest)
+	r.supersession, rest = cutSupersession(rest)
+	if firstByte(rest) == besideByte {
+		cutTexts(rest[1:], &r.beside)
+	}
 	if r.publishedAs == "" {
 		r.publishedAs = r.name
 	}
@@ -310,6 +320,7 @@ func (r row) receipt(duplicate bool) spool.Receipt {
 		Superseded:  r.isSuperseded,
 		Harmless:    r.isSuperseded && r.winner == "",
 		Winner:      r.winner,
+		Beside:      r.beside,
 	}
 }
 

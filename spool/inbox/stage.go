@@ -43,7 +43,7 @@ const (
 
 // staging is one item from its first byte to its receipt. It implements spool.Staging. The
 // receiving goroutine owns it first, then the publisher's goroutine. A staging created by recovery
-// represents a complete file and has only its row set.
+// represents a complete file and has only its row and its tag.
 type staging struct {
 	in      *Inbox
 	arrival spool.Arrival
@@ -58,10 +58,12 @@ type staging struct {
 	checked int64 // n at the last check of the free space, if the size is unknown
 	booked  int64 // bytes that the file has yet to allocate; see spaceBudget
 
-	tag   string // only with tagStore.inLedger, like inode
-	inode uint64
+	tag   string
+	inode uint64 // only with tagStore.inLedger
 
-	comparison comparison // with the version that supersedes the item
+	isUpdate     bool       // see update.go
+	mustSetAside bool       // the file at the path of the update must be kept
+	comparison   comparison // with the file at the item's path
 
 	step           stagingStep
 	flush          backgroundSync

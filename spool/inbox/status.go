@@ -68,6 +68,8 @@ type counts struct {
 	renamedResults atomic.Int64
 	lastRenamed    atomic.Pointer[RenamedResult]
 
+	firstBeside atomic.Pointer[[2]string] // the two paths of the first update that has met another file
+
 	withdrawn atomic.Int64 // files that senders have withdrawn, and that have not returned
 	receiving atomic.Int64 // uploads in flight
 }
@@ -79,8 +81,11 @@ func (c *counts) addPublished(r row) {
 	}
 	c.published.Add(1)
 	isRenamed := r.publishedAs != r.path() && r.number() == 0
-	if isRenamed {
+	if isRenamed || r.beside != "" {
 		c.renamed.Add(1)
+	}
+	if r.beside != "" {
+		c.firstBeside.CompareAndSwap(nil, &[2]string{r.path(), r.beside})
 	}
 	if run := r.provenance.Run; run != nil && (isRenamed || run.Name.Restore(r.name) != r.name) {
 		c.lastRenamed.Store(&RenamedResult{Input: run.JobPath(), PublishedAs: r.publishedAs})
@@ -167,7 +172,7 @@ func (in *Inbox) Shortage() string {
 	return fmt.Sprintf("the disk has no space for a file that needs %d bytes: %s", f.size, shortage)
 }
 
-// Warnings returns the events since the start that may cause duplicates or unreadable files.
+// Warnings returns the events since the start that may cause duplicates, unreadable files or unexpected names.
 func (in *Inbox) Warnings() (warnings []string) {
 	if in.counts.ledgerReset.Load() {
 		warnings = append(warnings, warningLedgerReset)
@@ -177,6 +182,10 @@ func (in *Inbox) Warnings() (warnings []string) {
 	}
 	if in.health.notInherited != "" {
 		warnings = append(warnings, in.health.notInherited)
+	}
+	if paths := in.counts.firstBeside.Load(); paths != nil {
+		warnings = append(warnings, fmt.Sprintf("copied files have met other files under their names, and both are kept (example: %q and %q); "+
+			"if several machines copy to this inbox, give it the option by-sender", paths[0], paths[1]))
 	}
 	return warnings
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io/fs"
 	"sync/atomic"
-	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -40,8 +39,8 @@ type tagStore struct {
 // store only the id of an output, because that block would make batches of small files take a quarter longer.
 func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
-	if t.cfg.OnConflict == ConflictReplace && k.kind == keyItem && !a.MTime.IsZero() {
-		tag += version{id: k.id(), mtime: a.MTime, position: a.Position, arrived: time.Now(), wins: a.Wins}.tagLines()
+	if (t.cfg.OnConflict == ConflictReplace && hasVersion(k, a)) || t.cfg.updates(k, a) {
+		tag += newVersion(k, a).tagLines()
 	}
 	if t.cfg.AcknowledgeProcessed {
 		tag += spool.TrackingTag + string(k.trackingID())
@@ -136,9 +135,10 @@ func (s *staging) writeTag() error {
 	a := s.arrival
 	a.Digest = &s.row.digest // the sender need not announce it
 	tag := s.in.tags.tagOf(s.row.key, a)
+	s.tag = tag
+	s.isUpdate = s.in.cfg.updates(s.row.key, a)
 	if s.in.tags.inLedger {
 		st, err := s.f.Stat()
-		s.tag = tag
 		s.inode = st.Ino
 		return err
 	}
@@ -155,6 +155,35 @@ func (s *staging) writeTag() error {
 		return errTagNotStored
 	}
 	return err
+}
+
+// readTag gives a staging that recovery has created the fields that writeTag sets.
+func (s *staging) readTag() (err error) {
+	if s.in.cfg.OnConflict != ConflictUpdate {
+		return nil
+	}
+	s.tag, err = s.in.tags.tagAt(s.in.dirs.stage, s.row.key.stageName(), s.row.publishedAs)
+	if err != nil {
+		return err
+	}
+	_, s.isUpdate = versionOf(s.tag)
+	if s.in.tags.inLedger {
+		st, err := s.in.dirs.stage.Stat(s.row.key.stageName())
+		s.inode = st.Ino
+		return err
+	}
+	return nil
+}
+
+// adopt tags a file that another program has put at a path, as if an arrival had delivered it. The next version from that
+// source then replaces it. Without the tag, that version only sets the file aside, so a failure is no error.
+func (t *tagStore) adopt(w *tagWrite, f disk.File, path string, k itemKey, a spool.Arrival) {
+	tag := t.tagOf(k, a)
+	if t.inLedger {
+		w.put[tagKey{path, f.Opened().Ino}] = tag
+		return
+	}
+	_ = f.SetTag(tag)
 }
 
 // fileID derives the id that all copies of an item share. It leaves out the epoch, which differs when

@@ -5,11 +5,9 @@ package inbox
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strconv"
-	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -116,32 +114,12 @@ func TestVersionsWithoutExtendedAttributesNeverGoBack(t *testing.T) {
 	clean.run()
 	steps := len(clean.fd.Ops())
 	want(t, "the version without a fault", clean.floor, 8)
-	for i, c := range []struct {
-		name     string
-		fault    error
-		more     int  // the following steps that fail too
-		isKilled bool // unsynced changes survive
-		isRandom bool // some unsynced changes survive
-	}{
-		{name: "power cut", fault: disktest.ErrPowerCut},
-		{name: "power cut that keeps some changes", fault: disktest.ErrPowerCut, isRandom: true},
-		{name: "kill", fault: disktest.ErrPowerCut, isKilled: true},
-		{name: "disk error", fault: syscall.EIO},
-		{name: "three disk errors", fault: syscall.EIO, more: 2},
-		{name: "full disk", fault: syscall.ENOSPC, isKilled: true},
-	} {
+	for i, c := range sweptFaults {
 		for n := range disktest.Steps(t, steps+1, 5, i) {
 			sc := newVersionScenario(t, fmt.Sprintf("%s at step %d", c.name, n))
 			sc.fd.FailAt(n, c.fault, c.more)
 			sc.run()
-			switch {
-			case c.isKilled:
-				sc.fd.Revive()
-			case c.isRandom:
-				sc.fd.Restore(rand.New(rand.NewPCG(uint64(n), 0)), sc.dir)
-			default:
-				sc.fd.Restore(nil, sc.dir)
-			}
+			c.revive(sc.fd, sc.dir, n)
 			sc.finish()
 		}
 	}

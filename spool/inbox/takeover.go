@@ -33,7 +33,7 @@ var (
 )
 
 // TakeOver compares copied files with the files that another program has put into the inbox. It syncs the equal files,
-// and changes nothing. For a verification, see verify.go. It returns after about [spool.TakeoverTime].
+// and changes only their tags. For a verification, see verify.go. It returns after about [spool.TakeoverTime].
 //
 // An unreadable file counts as missing. It is an error only if it may be intact, and a delivery would double it. Every error
 // can be retried.
@@ -62,7 +62,7 @@ func (in *Inbox) TakeOver(q spool.Takeover) (spool.Matches, error) {
 			continue
 		}
 		matches[i], err = t.compare(c)
-		if wouldDouble := in.cfg.OnConflict != ConflictReplace && causeOf(err).hidesFile(); !wouldDouble {
+		if wouldDouble := !in.cfg.isMirror() && causeOf(err).hidesFile(); !wouldDouble {
 			err = t.unlessMissing(c.Name, err)
 		}
 		if err != nil {
@@ -85,11 +85,13 @@ type takeover struct {
 	deadline time.Time
 	created  time.Time // of the ledger, if published files have no tags; otherwise zero
 	taken    []Publication
+	adopted  tagWrite
 	buffer   []byte
 }
 
 func (in *Inbox) newTakeover(q spool.Takeover) (*takeover, error) {
 	t := &takeover{Takeover: q, in: in, tree: disk.NewTree(in.dirs.root.Dir), deadline: in.cfg.seams.now().Add(spool.TakeoverTime)}
+	t.adopted.put = map[tagKey]string{}
 	t.buffer = make([]byte, hashBufferBytes)
 	hasTags := in.tags.inLedger || (!in.dirs.hasWindowsNames && !lacksTags(in.cfg.Dir))
 	if !hasTags {
@@ -251,12 +253,24 @@ func (t *takeover) compareContent(c spool.Candidate, path string, f disk.File) (
 	if st, err := t.tree.Stat(path); err != nil || !st.Same(h.file) {
 		return spool.MatchNone, errors.New("it has changed during the comparison")
 	}
+	t.adopt(c, path, f)
 	t.tree.MarkUnsynced(path)
 	t.taken = append(t.taken, Publication{
 		spool.Receipt{ID: c.ID(t.Outbox).String(), Name: c.Name, PublishedAs: path, Size: c.Size, SHA256: c.SHA256},
 		Provenance{At: t.in.cfg.seams.now(), Sender: t.Origin.Sender, Hops: t.Origin.Hops, MTime: h.file.MTime},
 	})
 	return spool.MatchSame, nil
+}
+
+// adopt makes an equal file the present version of its source.
+func (t *takeover) adopt(c spool.Candidate, path string, f disk.File) {
+	a := t.Origin
+	a.Name = c.Name
+	a.MTime = f.Opened().MTime
+	a.Digest = &c.SHA256
+	if k := idKey(c.ID(t.Outbox)); t.in.cfg.updates(k, a) {
+		t.in.tags.adopt(&t.adopted, f, path, k, a)
+	}
 }
 
 // sync opens the file again on Windows, which syncs only files that are open for writing.
@@ -288,6 +302,12 @@ func (t *takeover) confirm() error {
 	}
 	if err := t.syncNames(); err != nil {
 		return err
+	}
+	if len(t.adopted.put) > 0 {
+		p := t.in.publisher
+		if err := p.runBetweenGroups(func() error { return p.write(ledgerWrite{tags: t.adopted}) }); err != nil {
+			return err
+		}
 	}
 	if t.in.cfg.TakenOver != nil {
 		t.in.cfg.TakenOver(t.taken)

@@ -27,13 +27,13 @@ type tallies struct {
 // replaces files and was opened. Tally does not access the disk.
 func (in *Inbox) Tally(outbox spool.SpoolID) (_ spool.Tally, ok bool) {
 	tally, isLoaded := in.tallies.of(outbox)
-	return tally, isLoaded && in.cfg.OnConflict == ConflictReplace
+	return tally, isLoaded && in.cfg.isMirror()
 }
 
 // CountIdentical durably adds files that a comparison has confirmed to the tally of an outbox. The sender will not send
 // them, so a return to an earlier snapshot must show in the tally. confirmed is as in [spool.Arrival].
 func (in *Inbox) CountIdentical(outbox spool.SpoolID, confirmed spool.Tally, files int) error {
-	if in.cfg.OnConflict != ConflictReplace {
+	if !in.cfg.isMirror() {
 		return nil
 	}
 	if err := in.enterAvailable(); err != nil {

@@ -43,7 +43,7 @@ func (in *Inbox) verify(q spool.Takeover) (spool.Matches, error) {
 		return spool.Matches{Refusal: refusal}, nil
 	}
 	if len(q.Files) == 0 {
-		return spool.Matches{IsFresh: v.isFresh(v.isUnrelated), Replaces: in.cfg.OnConflict == ConflictReplace}, nil
+		return spool.Matches{IsFresh: v.isFresh(v.isUnrelated), Replaces: v.replaces()}, nil
 	}
 	matches := make([]spool.Match, len(q.Files))
 	for i, c := range q.Files {
@@ -61,7 +61,7 @@ func (in *Inbox) verify(q spool.Takeover) (spool.Matches, error) {
 			return spool.Matches{}, err
 		}
 	}
-	return spool.Matches{Files: matches, Replaces: in.cfg.OnConflict == ConflictReplace, BySender: in.cfg.BySender}, nil
+	return spool.Matches{Files: matches, Replaces: v.replaces(), BySender: in.cfg.BySender}, nil
 }
 
 // refusal returns why the inbox cannot verify the sender's files, or "".
@@ -97,10 +97,27 @@ func (v *verification) verify(c spool.Candidate) (spool.Match, error) {
 	}
 	match, err := v.compareAt(wanted, c)
 	isAbsent := match == spool.MatchNone || match == spool.MatchDiffers
-	if err != nil || !isAbsent || v.in.cfg.OnConflict != ConflictSuffix {
+	if err != nil || !isAbsent || !v.mayBeRenamed(wanted, match) {
 		return match, err
 	}
 	return v.findRenamed(wanted, c, match)
+}
+
+// replaces reports whether a delivery would take the place of a file of the sender that differs.
+func (v *verification) replaces() bool { return v.in.cfg.isMirror() }
+
+// mayBeRenamed reports whether the content under a numbered name is all that a delivery should achieve, given the result
+// for the wanted path. An outdated file of the sender must be replaced, unless it is from another copied directory.
+func (v *verification) mayBeRenamed(wanted string, match spool.Match) bool {
+	switch {
+	case v.in.cfg.OnConflict == ConflictReplace, v.in.cfg.OnConflict == ConflictReject:
+		return false
+	case !v.replaces(), match == spool.MatchNone:
+		return true
+	}
+	tag, _ := v.in.tags.tagAt(v.tree, wanted, wanted) // compareAt has just read it
+	source := fingerprintOf(tag).source
+	return source != "" && source != v.Origin.Source
 }
 
 // positiveMatch returns the result for a file in which no difference was found.

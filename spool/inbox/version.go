@@ -14,7 +14,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// Under ConflictReplace, an older version of a file never replaces a newer one, although arrivals can be reordered. The
+// In an inbox that replaces files, an older version of a file never replaces a newer one, although arrivals can be reordered. The
 // comparison uses the tags of the two files, because the ledger forgets settled items and a consumer may change the
 // modification time.
 //
@@ -40,7 +40,7 @@ const maxClockLead = time.Hour
 // errSuperseded is returned for a staged file that gets a receipt but does not replace the newer version.
 var errSuperseded = errors.New("the inbox has a newer version")
 
-// version identifies one version of a file under ConflictReplace. It is stored in the file's tag, so it stays the same
+// version identifies one version of a file. It is stored in the file's tag, so it stays the same
 // even if a consumer writes to the file.
 type version struct {
 	id       spool.ID
@@ -49,8 +49,22 @@ type version struct {
 	arrived  time.Time      // by the inbox's clock; zero in a tag of version 0.6.0 or earlier
 	wins     bool           // see spool.Arrival.Wins
 
+	fingerprint fingerprint
+
 	sender, hops string        // from the other lines of the tag
 	result       resultVersion // the same; zero unless the file is a result
+}
+
+// hasVersion reports whether an arrival states enough to be ordered.
+func hasVersion(k itemKey, a spool.Arrival) bool { return k.kind == keyItem && !a.MTime.IsZero() }
+
+// newVersion returns the version of an arrival for which hasVersion holds. It has only the fields that tagLines needs.
+func newVersion(k itemKey, a spool.Arrival) version {
+	v := version{id: k.id(), mtime: a.MTime, position: a.Position, arrived: time.Now(), wins: a.Wins}
+	if a.IsCopied() && a.Digest != nil {
+		v.fingerprint = newFingerprint(a.Name, *a.Digest, a.Source)
+	}
+	return v
 }
 
 // resultVersion says of which version of which input a file is a result.
@@ -80,7 +94,10 @@ func (v version) hasInputOf(other version) bool {
 func (v version) tagLines() string {
 	lines := fmt.Sprintf("\n%s %d%s%d %s", v.id, v.mtime.UnixNano(), spool.PositionTag, v.arrived.UnixMicro(), v.position)
 	if v.wins {
-		return lines + spool.WinsTag
+		lines += spool.WinsTag
+	}
+	if !v.fingerprint.isZero() {
+		lines += v.fingerprint.tagLine()
 	}
 	return lines
 }
@@ -98,6 +115,7 @@ func versionOf(tag string) (v version, ok bool) {
 	}
 	v.position, _ = spool.ParsePosition(position) // it is optional
 	v.wins = strings.Contains(tag, spool.WinsTag)
+	v.fingerprint = fingerprintOf(tag)
 	v.sender = spool.SenderOf(tag)
 	v.hops = spool.HopsOf(tag)
 	v.result = resultVersionOf(tag)
@@ -231,12 +249,12 @@ func (s supersession) appendTo(b []byte) []byte {
 	return appendTexts(append(b, supersessionByte), s.winner)
 }
 
-// decodeSupersession decodes the end of a row.
-func decodeSupersession(b []byte) (s supersession) {
+// cutSupersession is the inverse of appendTo, and returns the bytes after the supersession.
+func cutSupersession(b []byte) (s supersession, rest []byte) {
 	if firstByte(b) == supersessionByte {
-		_, s.isSuperseded = cutTexts(b[1:], &s.winner)
+		b, s.isSuperseded = cutTexts(b[1:], &s.winner)
 	}
-	return s
+	return s, b
 }
 
 // supersede performs S6 for superseded items. After an error, their state is unknown.
@@ -259,41 +277,58 @@ func (n *renamer) supersede(items []*staging) error {
 	return n.in.dirs.stage.Sync() // recovery would examine a stage file that returns
 }
 
-// comparison remembers whether a file in the inbox has the content of an item.
+// comparison remembers the digest of the file that an item has met at its path.
 type comparison struct {
-	of          *disk.Stat // nil until a file has been read
-	isIdentical bool
+	of     *disk.Stat // nil until a file has been read
+	digest spool.Digest
 }
+
+// anySize makes digestAt read a file of any size.
+const anySize = -1
 
 // hasContentOf reports whether the file at the path of a row has the row's content. An unreadable file differs.
 func (c *comparison) hasContentOf(root *disk.Tree, r row) bool {
-	f, err := root.Open(r.publishedAs)
+	digest, isRead := c.digestAt(root, r.publishedAs, r.size)
+	return isRead && digest == r.digest
+}
+
+// digestAt returns the digest of the file at a path. isRead is false if the file has another size, is unreadable, or has
+// changed or left the path while it was read.
+func (c *comparison) digestAt(root *disk.Tree, path string, size int64) (_ spool.Digest, isRead bool) {
+	f, err := root.Open(path)
 	if err != nil {
-		return false
+		return spool.Digest{}, false
 	}
 	defer func() { _ = f.Close() }() // nothing was written
 	st := f.Opened()
-	if st.Size != r.size {
-		return false
+	if size != anySize && st.Size != size {
+		return spool.Digest{}, false
 	}
-	if c.of == nil || !c.of.Same(st) {
-		h := sha256.New()
-		_, err := io.Copy(h, io.NewSectionReader(f, 0, st.Size))
-		c.of = &st
-		c.isIdentical = err == nil && spool.Digest(h.Sum(nil)) == r.digest
+	if c.of != nil && c.of.Same(st) {
+		return c.digest, true
 	}
-	return c.isIdentical
+	h := sha256.New()
+	if _, err := io.Copy(h, io.NewSectionReader(f, 0, st.Size)); err != nil {
+		return spool.Digest{}, false
+	}
+	c.of = &st
+	c.digest = spool.Digest(h.Sum(nil))
+	now, err := root.Stat(path)
+	return c.digest, err == nil && now.Same(st)
 }
 
 // compareAhead reads the version that would supersede a large item, so that the publisher need not read it while other
 // items wait.
 func (s *staging) compareAhead() {
+	if s.isUpdate {
+		s.examineAhead()
+	}
 	if s.in.cfg.OnConflict != ConflictReplace || s.row.size < largeFile {
 		return
 	}
 	tag, _ := s.in.tags.tagAt(s.in.dirs.root, s.row.publishedAs, s.row.publishedAs) // checkVersion reports an error
 	existing, hasExisting := versionOf(tag)
-	staged, hasStaged := versionOf(s.in.tags.tagOf(s.row.key, s.arrival))
+	staged, hasStaged := versionOf(s.tag)
 	if hasExisting && hasStaged && existing.id.Spool != staged.id.Spool && existing.supersedes(staged) {
 		s.comparison.hasContentOf(s.in.dirs.root, s.row)
 	}

@@ -64,6 +64,7 @@ type Conflicts struct {
 	mu        sync.Mutex        // guards the fields below; acquired before conflictLog.mu
 	losses    map[string][]Loss // by name, with one loss for each queue
 	wins      map[queuedName]time.Time
+	kept      KeptFiles
 	recent    [recentSlots]recentDelivery
 	seed      maphash.Seed
 	lostFiles int // since Open, like lostBytes
@@ -93,6 +94,9 @@ func (c *Conflicts) Record(v Offered, r spool.Receipt) (winner string, isNew boo
 	defer c.mu.Unlock()
 	if v.Wins {
 		c.changeLocked(conflictLine{Loss: Loss{Name: v.Name, Queue: c.winningQueueLocked(v)}, Wins: true, IsEnded: true})
+	}
+	if r.Beside != "" {
+		c.keepLocked(v, r.Beside)
 	}
 	hash := maphash.Comparable(c.seed, queuedName{v.Name, v.Queue})
 	recent := &c.recent[hash%recentSlots]
@@ -237,6 +241,10 @@ func (c *Conflicts) changeLocked(line conflictLine) {
 }
 
 func (c *Conflicts) applyLocked(line conflictLine) {
+	if line.Kept.Files > 0 {
+		c.kept = line.Kept
+		return
+	}
 	if line.Wins {
 		key := queuedName{line.Name, line.Queue}
 		c.wins[key] = line.At
@@ -268,6 +276,9 @@ func (c *Conflicts) snapshot() (lines []conflictLine) {
 	for key, at := range c.wins {
 		lines = append(lines, conflictLine{Loss: Loss{Name: key.name, Queue: key.queue, At: at}, Wins: true})
 	}
+	if c.kept.Files > 0 {
+		lines = append(lines, c.kept.line())
+	}
 	return lines
 }
 
@@ -283,6 +294,8 @@ type conflictLine struct {
 	Loss
 	Wins    bool `json:"wins,omitempty"` // the line is a request to win, and no loss
 	IsEnded bool `json:"ended,omitempty"`
+	// Kept replaces the earlier line that has it. Version 0.12.0 takes such a line for the end of an unknown loss.
+	Kept KeptFiles `json:"kept,omitzero"`
 }
 
 // conflictLog appends lines to the file. It rewrites the file at the first write of a run and after an error, because

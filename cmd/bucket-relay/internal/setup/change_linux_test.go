@@ -89,7 +89,7 @@ func TestAddMovesAnInboxAndChangesOnlyTheNamedOptions(t *testing.T) {
 	options := func(names ...string) config.OptionsByCluster { return config.OptionsByCluster{"truck-17": names} }
 	mustAdd(t, mustInspect(t, p), Addition{Collect: []Spool{{"truck-17", top + "/old"}}, On: options("replace", "by-sender")})
 	c := mustAdd(t, mustInspect(t, p), Addition{Collect: []Spool{{"truck-17", top + "/new"}}, Off: options("replace")})
-	if got := c.Next.Collectors; len(got) != 1 || got[0].Spool != top+"/new" || !got[0].BySender || got[0].OnConflict != "suffix" {
+	if got := c.Next.Collectors; len(got) != 1 || got[0].Spool != top+"/new" || !got[0].BySender || got[0].OnConflict != "" {
 		t.Errorf("got %+v", got)
 	}
 	if !strings.Contains(tree(t, top)[p.DropIn], top+"/old") {

@@ -132,7 +132,6 @@ func (f *spoolFlags) skips(ctx context.Context, c *cli.Call, s setup.Spool, exis
 	case err != nil:
 		return false, fmt.Errorf("count the files in %s: %w; nothing was changed", s.Path, err)
 	}
-	noteOtherSenders(c, s, existing.Tree)
 	if !existing.Subdirectories {
 		content, _ := setup.SurveyOutbox(s.Path, existing.Selection) // it has just been read
 		noteSkippedDirs(c.Stderr, s.Path, content)

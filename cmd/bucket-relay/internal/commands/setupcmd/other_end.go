@@ -359,18 +359,6 @@ const treeHelp = `With the option tree on both --copy and --collect, subdirector
 empty directories and the executable bit arrive too, and new versions replace
 older ones. Give it to an inbox only if you trust its senders.`
 
-// noteOtherSenders explains a clash with the files of other machines. Without the option tree, nothing is
-// overwritten, so the note appears only in verbose output.
-func noteOtherSenders(c *cli.Call, s setup.Spool, isTree bool) {
-	w := c.Details()
-	clash := "get mixed up"
-	if isTree {
-		w = c.Stderr
-		clash = "overwrite each other"
-	}
-	fmt.Fprintf(w, "note: if several machines copy to the cluster %s, its inbox needs the option by-sender, or files with the same path %s\n", s.Cluster, clash)
-}
-
 // queryInboxes returns the inboxes that a node can list quickly. A site knows only its own inboxes.
 func queryInboxes(ctx context.Context, node *httpapi.Client) []httpapi.Spool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)

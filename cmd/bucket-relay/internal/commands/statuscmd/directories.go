@@ -94,6 +94,18 @@ func (d directoryStatus) print(out lines) {
 	d.printJobs(out)
 	d.printWaiting(out)
 	out.add("", view.LeftOut(d.LeftOut, out.remedies))
+	if d.Account != nil {
+		out.add("", keptBothText(d.Account.KeptBoth))
+	}
+}
+
+// keptBothText returns "" unless files have met other files in an inbox.
+func keptBothText(k httpapi.KeptBoth) string {
+	if k.Files == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s another file under the same name; the inbox has kept both, such as %s and %s",
+		console.Count(k.Files, "file has met", "files have met"), console.Printable(k.Name), console.Printable(k.Beside))
 }
 
 // printWaiting explains the files to go that are not queued yet. If their wait is a problem, the list of problems has it.

@@ -350,6 +350,9 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 		if text := view.LeftOut(d.LeftOut, &remedies); text != "" {
 			fmt.Fprintf(out, "  %s\n", text)
 		}
+		if text := keptBothText(a.KeptBoth); text != "" {
+			fmt.Fprintf(out, "  %s\n", text)
+		}
 		printUnasked(out, d.Unasked)
 		printProcessing(out, d)
 	}

@@ -131,20 +131,13 @@ func notesOn(in httpapi.VerifiedInbox, repairs bool) (notes []string) {
 		notes = append(notes, "the original of a damaged file has other content than before, although no program has written it; --repair does not send it, and `trace` says where its good copy is")
 	}
 	if !repairs && !in.BySender && in.Different["missing"] > 0 {
-		notes = append(notes, "if other senders use this inbox, a missing file may be there as another sender's file, which --repair "+effectOnRival(in))
+		notes = append(notes, "if other senders use this inbox, a missing file may be there as another sender's file, "+
+			"which --repair overwrites only in an inbox with `replace`, or with `tree` before version 0.13.0")
 	}
 	if repairs && in.Different["missing"] > 0 {
 		notes = append(notes, "a file is still missing if it has failed, or a program has taken it from the inbox")
 	}
 	return notes
-}
-
-// effectOnRival says what a repair does with another sender's file at the same path.
-func effectOnRival(in httpapi.VerifiedInbox) string {
-	if in.Replaces {
-		return "would replace"
-	}
-	return "would keep"
 }
 
 // placeOf names an inbox, as in "on b". It adds the cluster if the node has several of the inboxes.

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+// wantInboxEntries compares the number of entries beside .relay.
+func (r *resident) wantInboxEntries(n int) {
+	r.world.t.Helper()
+	entries, err := os.ReadDir(filepath.Join(r.dir, "in"))
+	if err != nil || len(entries) != n+1 {
+		r.world.t.Fatalf("the inbox of %s has %v, %v; want %d entries", r.name, entries, err, n)
+	}
+}
+
+func TestSecondMachineDestroysNoFileOfATree(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, south := copyingHub(t, "")
+		shop, north := w.addShop("shop", ", tree: true"), w.addCopier("north")
+		north.putAged("out/IMG.JPG", "wedding", 0)
+		shop.awaitCopy("IMG.JPG", "wedding")
+		south.putAged("out/IMG.JPG", "holiday", 7)
+		south.putAged("out/other", "makes a batch", 7)
+		south.wantWaited(2, 0)
+		shop.awaitCopy("IMG.JPG", "holiday")
+		shop.awaitCopy("IMG~2.JPG", "wedding")
+
+		south.stop()
+		south.start()
+		want := httpapi.KeptBoth{Files: 1, Name: "IMG.JPG", Beside: "IMG~2.JPG"}
+		if got := south.wantWaited(2, 0).Account.KeptBoth; got != want {
+			t.Errorf("the wait reports %+v", got)
+		}
+		if notes := shop.Spools().Spools[0].Notes; len(notes) != 1 {
+			t.Errorf("the inbox reports %q", notes)
+		}
+
+		north.stop()
+		shop.stop()
+		south.stop()
+		time.Sleep(outbox.ConflictTime)
+		south.start()
+		if got := south.wantWaited(2, 0).Account.KeptBoth; got.Files != 0 {
+			t.Errorf("after a day, the wait reports %+v", got)
+		}
+	})
+}
+
+func TestReplacedNodeRemainsTheSourceOfItsFiles(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, _ := copyingHub(t, "")
+		shop, site := w.addShop("shop", ", tree: true"), w.addCopier("a")
+		site.putAged("out/app.conf", "broken", 0)
+		shop.awaitCopy("app.conf", "broken")
+		site.stop()
+		w.must(os.RemoveAll(filepath.Join(site.dir, "data")))
+		w.must(os.WriteFile(filepath.Join(site.dir, "secret"), []byte(w.siteToken("a")), 0o600))
+		site.putAged("out/app.conf", "last week", 7)
+		site.start()
+		shop.awaitCopy("app.conf", "last week")
+		shop.wantInboxEntries(1)
+	})
+}
