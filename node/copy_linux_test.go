@@ -90,14 +90,14 @@ func TestCopiedFilesReachNewAndEmptiedInboxes(t *testing.T) {
 		old := w.addShop("old", ", on_conflict: replace")
 		old.awaitCopy("list", list)
 
-		plain, shop := w.addShop("plain", ""), w.addShop("new", ", on_conflict: replace")
+		plain, shop := w.addShop("plain", ", on_conflict: suffix"), w.addShop("new", ", on_conflict: replace")
 		shop.awaitCopy("list", list)
 		shop.stop()
 		w.must(errors.Join(os.RemoveAll(filepath.Join(shop.dir, "in")), os.Mkdir(filepath.Join(shop.dir, "in"), 0o750)))
 		shop.start()
 		shop.awaitCopy("list", list)
 		if _, err := os.Stat(filepath.Join(plain.dir, "in", "list")); err == nil {
-			t.Error("an inbox without replace was refilled")
+			t.Error("an inbox for a consumer was refilled")
 		}
 
 		resend := httpapi.Resend{Since: time.Now().Add(-time.Hour), To: plain.Spools().Spools[0].Name}

@@ -70,3 +70,46 @@ func TestReplacedNodeRemainsTheSourceOfItsFiles(t *testing.T) {
 		shop.wantInboxEntries(1)
 	})
 }
+
+func TestPlainInboxHasTheCurrentFiles(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, hub := copyingHub(t, "")
+		first := w.addShop("first", "")
+		hub.putAged("out/prices.csv", "apples 40.00", 0)
+		first.awaitCopy("prices.csv", "apples 40.00")
+		hub.putAged("out/prices.csv", "apples 0.40", 7)
+		first.awaitCopy("prices.csv", "apples 0.40")
+		first.wantInboxEntries(1)
+
+		late, consumer := w.addShop("late", ""), w.addShop("consumer", ", on_conflict: suffix")
+		hub.wantWaited(1, 0)
+		late.awaitCopy("prices.csv", "apples 0.40")
+		consumer.wantInboxEntries(0)
+		consumer.restartEdited(", on_conflict: suffix", "") // as after an upgrade
+		hub.wantWaited(1, 0)
+		consumer.wantInboxEntries(0)
+	})
+}
+
+func TestConsumerThatTakesTheWholeInboxCausesNoRefill(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, hub := copyingHub(t, "")
+		w.addShop("first", "")
+		hub.putAged("out/order", "one", 0)
+		hub.wantWaited(1, 0)
+		shop := w.addShop("shop", "")
+		shop.awaitCopy("order", "one")
+		hub.wantWaited(1, 0)
+		shop.stop()
+		w.must(os.Rename(filepath.Join(shop.dir, "in"), filepath.Join(shop.dir, "taken")))
+		w.must(os.Mkdir(filepath.Join(shop.dir, "in"), 0o750))
+		shop.start()
+		hub.stop()
+		hub.start()
+		hub.putAged("out/next", "two", 0)
+		hub.wantWaited(2, 0)
+		shop.wantInboxEntries(1)
+	})
+}

@@ -323,7 +323,7 @@ func (c *Client) newRequest(method string, to link.Endpoint, name string) *http.
 	if c.name != "" && mayCarryFiles {
 		req.Header.Set(headerSender, c.name)
 	}
-	if c.source != "" && (mayCarryFiles || method == methodAsk) {
+	if c.source != "" && (mayCarryFiles || method == methodAsk || method == methodWho) {
 		req.Header.Set(headerSource, c.source)
 	}
 	if to.Network != "" && to.Collector != "" {

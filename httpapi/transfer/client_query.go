@@ -151,7 +151,8 @@ const (
 // InboxState is what the sender of a copied directory needs to know about an inbox.
 type InboxState struct {
 	Accepts  spool.Acceptance
-	Replaces bool
+	Updates  bool   // see CollectorConfig.Updates
+	Replaces bool   // it has the option tree or replace
 	ID       string // empty unless Replaces is set
 }
 
@@ -197,7 +198,12 @@ func (c *Client) InboxState(ctx context.Context, to link.Endpoint) (InboxState, 
 	if usesPositions(resp) { // the inbox may have begun to replace files since the last delivery
 		c.peers.get(to.Address).ignoresPositions.Store(false)
 	}
-	return InboxState{Accepts: c.recordAcceptance(resp, to), Replaces: resp.Header.Get(headerPatches) == formatBool(true), ID: id}, nil
+	return InboxState{
+		Accepts:  c.recordAcceptance(resp, to),
+		Updates:  resp.Header.Get(headerUpdates) == formatBool(true),
+		Replaces: resp.Header.Get(headerPatches) == formatBool(true),
+		ID:       id,
+	}, nil
 }
 
 // HasShownReplace reports whether a delivery since the last call of InboxState has shown that the inbox replaces

@@ -70,6 +70,8 @@ type CollectorConfig struct {
 	Subdirectories bool
 	// Tree reports whether the inbox accepts hidden names, directories and executable files.
 	Tree bool
+	// Updates reports whether a copied file replaces its earlier version, and a moved file replaces nothing.
+	Updates bool
 	// OpenBase opens the file that an arrival would replace, if its sender may use that file as the base of a
 	// patch. If it is nil, the collector accepts no patches.
 	OpenBase func(spool.Arrival) (spool.Base, error)
@@ -166,7 +168,11 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.cfg.OpenBase != nil {
 		w.Header().Set(headerPatches, formatBool(true))
 	}
-	if c.cfg.OpenBase != nil || c.cfg.Worker != nil {
+	updates := c.cfg.Updates && len(r.Header[headerSource]) > 0
+	if updates {
+		w.Header().Set(headerUpdates, formatBool(true))
+	}
+	if updates || c.cfg.OpenBase != nil || c.cfg.Worker != nil {
 		w.Header().Set(headerPositions, formatBool(true))
 	}
 	if isInOrder(r) {

@@ -164,9 +164,10 @@
 // has "superseded":true, and either "harmless":true or the name of that version's sender in "winner".
 // With "Relay-Wins: ?1", a file replaces the version of any other outbox. A compact batch cannot state that.
 //
-// The sender of a copied directory adds "Relay-Source: <id>" to its deliveries and comparisons; see [spool.Arrival.Source].
-// Versions up to 0.12.0 ignore it. If a copied file meets another file and the inbox keeps both, the receipt has the
-// numbered name of one of them in "beside".
+// The sender of a copied directory adds "Relay-Source: <id>" to its deliveries and queries; see [spool.Arrival.Source].
+// Version 0.12.0 ignores it. A collector with [CollectorConfig.Updates] responds with "Relay-Updates: ?1" and
+// "Relay-Positions: ?1". If a copied file meets another file and the inbox keeps both, the receipt has the numbered name of
+// one of them in "beside".
 //
 // # Trees
 //

@@ -29,8 +29,9 @@ const (
 	headerIDSeed            = "Relay-File-Seed"
 	headerRun               = "Relay-Run"
 	headerHops              = "Relay-Hops"
-	headerSender            = "Relay-Sender" // applies to the whole request: the name that the sender states
-	headerSource            = "Relay-Source" // applies to the whole request: see spool.Arrival.Source
+	headerSender            = "Relay-Sender"  // applies to the whole request: the name that the sender states
+	headerSource            = "Relay-Source"  // applies to the whole request: see spool.Arrival.Source
+	headerUpdates           = "Relay-Updates" // in the response to a request with headerSource: see CollectorConfig.Updates
 	headerSettled           = "Relay-Settled"
 	headerTo                = "Relay-To" // applies to the whole request: <network id>/<collector id>
 	headerPossibleDuplicate = "Relay-Possible-Duplicate"

@@ -98,6 +98,11 @@ func (c Collector) KeepsFiles() bool { return c.IsMirror() || c.Results }
 // IsMirror reports whether the inbox is meant to hold its senders' files under their exact names.
 func (c Collector) IsMirror() bool { return c.Tree || c.OnConflict == "replace" }
 
+// Updates reports whether the inbox has the policy [inbox.ConflictUpdate]. An inbox for a consumer gets every version.
+func (c Collector) Updates() bool {
+	return c.OnConflict == "" && !c.Numbered && c.Acknowledge != AcknowledgeProcessed
+}
+
 // HasOption reports whether the collector's settings amount to an inbox option.
 func (c Collector) HasOption(name string) bool { return slices.Contains(c.options(), name) }
 

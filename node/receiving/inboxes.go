@@ -169,6 +169,7 @@ func (in *Inboxes) Open(
 		IsOwnHost:      in.cfg.IsOwnHost,
 		IsStranger:     in.cfg.IsStranger,
 		Logger:         log,
+		Updates:        c.Updates(),
 		OpenBase:       r.baseOpener(),
 		OutboxID:       r.outboxID,
 		TakeOver:       r.takeOver,

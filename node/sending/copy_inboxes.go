@@ -105,9 +105,10 @@ func (q *inboxQueries) store(number int64, state transfer.InboxState) {
 func (q *inboxQueries) reportChange(tallies *copydir.Tallies, report func(inboxReport)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	next := inboxReport{accepts: q.state.Accepts}
+	next := inboxReport{accepts: q.state.Accepts, inbox: copydir.Inbox{Updates: q.state.Updates}}
 	if q.state.Replaces {
-		next.inbox = copydir.Inbox{ID: q.Node + "/" + q.state.ID, Rollbacks: tallies.Confirmed(q.to.TableID).Rollbacks}
+		next.inbox.ID = q.Node + "/" + q.state.ID
+		next.inbox.Rollbacks = tallies.Confirmed(q.to.TableID).Rollbacks
 	}
 	if next != q.reported && q.ctx.Err() == nil {
 		q.reported = next

@@ -166,7 +166,7 @@ func copyCondition(cfg config.Uploader, err error) spool.Condition {
 		confirm := diskguard.ConfirmCommand(cfg.Copy)
 		return spool.Stuck(spool.CodeCopy,
 			message.Format("no files are copied from %s, because the record of its sent and skipped files is missing, as after a move to another disk", message.Path(cfg.Copy)),
-			message.Format("run %s to send none of the present files, even if they were never sent, or %s to send all of them again, of which an inbox with `tree` or `replace` gets only the files that it lacks; "+
+			message.Format("run %s to send none of the present files, even if they were never sent, or %s to send all of them again, of which most inboxes get only the files that they lack; "+
 				"--since TIME in place of that flag sends only the newer files; or restore %s",
 				confirm.With("--skip-existing"), confirm.With("--yes"), message.Path(filepath.Join(cfg.Spool, copydir.LogPath))))
 	}

@@ -60,10 +60,20 @@ func (s *feedSet) addMissingFeeds(target string, start *ledger.Feed) {
 	for _, lane := range ledger.PermanentLanes() {
 		id := ledger.FeedID{Target: target, Lane: lane}
 		isNeeded := lane.Base() != ledger.LaneUrgent || s.routes.Urgent != nil
-		if isNeeded && s.ledger.Feed(target, lane) == nil {
-			s.ledger.SetFeed(&ledger.Feed{FeedID: id, Cursor: start.Cursor, Settled: start.Cursor, Joined: start.Joined})
+		if !isNeeded || s.ledger.Feed(target, lane) != nil {
+			continue
 		}
+		f := &ledger.Feed{FeedID: id, Cursor: start.Cursor, Settled: start.Cursor, Joined: start.Joined}
+		f.IsLate = lane == ledger.LaneNormal && f.Joined > 1 && !s.hasShared(target)
+		s.ledger.SetFeed(f)
 	}
+}
+
+// hasShared reports whether the inboxes of a target's cluster share their files, or have done so until a change of its
+// mode. Their consumers may then have taken the earlier files.
+func (s *feedSet) hasShared(target string) bool {
+	unassigned := unassignedQueueOf(target)
+	return target == unassigned || s.ledger.MainFeed(unassigned) != nil
 }
 
 // updateAwaited records the start now for each site that has a right but no inbox. For the inboxes that have opened since
@@ -167,7 +177,7 @@ func (s *feedSet) isDue(e ledger.Entry, r ledger.Record) bool {
 	return s.ledger.IsDue(e, s.lazyClusterQueues(e, r))
 }
 
-// replaces reports whether a target is an inbox that replaces files. Until it responds, the log decides.
+// replaces reports whether a target is a mirror; see [Inbox]. Until it responds, the log decides.
 func (s *feedSet) replaces(target string) bool {
 	f := s.ledger.MainFeed(target)
 	return f != nil && f.Inbox != "" && !f.KeepsVersions
@@ -184,7 +194,7 @@ func (s *feedSet) takesUnsettled(target string) bool {
 		if queue == target || unassignedQueueOf(queue) != target {
 			continue
 		}
-		if s.inboxes[queue] == (Inbox{}) {
+		if s.inboxes[queue].ID == "" {
 			return false
 		}
 		hasInbox = true
@@ -250,6 +260,9 @@ func (s *feedSet) sendsBit(target string, r ledger.Record) bool {
 // sent again.
 func (s *feedSet) mayRename(f *ledger.Feed, e ledger.Entry, r ledger.Record) bool {
 	if s.acceptanceOf(f.Target) == spool.AcceptsTree || s.replaces(f.Target) {
+		return false
+	}
+	if main := s.ledger.MainFeed(f.Target); main != nil && main.Updates {
 		return false
 	}
 	return e.IsLater || s.mayExist(f, e) || slices.Contains(r.Unaccepted().List(), f.Target)

@@ -102,6 +102,45 @@ func TestRefill(t *testing.T) {
 	})
 }
 
+func TestPlainInboxIsRefilledOnlyWhenItJoins(t *testing.T) {
+	for name, c := range map[string]struct {
+		before  string // the only target until the inbox joins
+		prepare func(r *rig)
+		want    []string
+	}{
+		"late":           {first, func(*rig) {}, []string{"a=1"}},
+		"after mode one": {"c@", func(*rig) {}, nil},
+		"in the log of 0.12.0": {first, func(r *rig) {
+			r.must(r.call(r.t.Context(), func() error {
+				f := r.ledger.MainFeed(second)
+				f.IsLate = false
+				r.ledger.SetFeed(f)
+				return r.ledger.Commit()
+			}))
+		}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.write("skipped=1")
+				r.skip(Existing{Dir: r.src})
+				r.targets = []string{c.before}
+				r.start()
+				r.write("a=1")
+				r.scan()
+				r.want(c.before, "a=1")
+				r.setTargets(first, second)
+				c.prepare(r)
+				for _, want := range [][]string{c.want, nil} {
+					r.start()
+					r.SetInbox(second, Inbox{Updates: true})
+					r.settle()
+					r.want(second, want...)
+				}
+			})
+		})
+	}
+}
+
 func TestSuccessorGetsTheBacklog(t *testing.T) {
 	run(t, func(r *rig) {
 		r.write("a=1")

@@ -59,12 +59,22 @@ func (u *feedUpdater) update(ctx context.Context, asked requests) error {
 
 // updateInbox applies a value from [Copier.SetInbox] to the main feed of its target.
 func (u *feedUpdater) updateInbox(f *ledger.Feed, in Inbox) {
-	replaces := in != Inbox{}
+	replaces := in.ID != ""
+	if f.IsLate && in.Updates && !replaces {
+		u.logger.Info("sending the current files to a new inbox", "queue", f.Target)
+		u.unsettle(f.Target)
+		u.startRefill(f, &ledger.Feed{OmitsSkipped: true})
+	}
+	if f.IsLate || f.Updates != in.Updates {
+		f.IsLate = false
+		f.Updates = in.Updates
+		u.ledger.SetFeed(f)
+	}
 	if hasStopped := f.Inbox != "" && !replaces; hasStopped != f.KeepsVersions {
 		f.KeepsVersions = hasStopped
 		u.ledger.SetFeed(f)
 	}
-	if replaces && in != (Inbox{ID: f.Inbox, Rollbacks: f.Rollbacks}) {
+	if hasChanged := in.ID != f.Inbox || in.Rollbacks != f.Rollbacks; replaces && hasChanged {
 		u.refill(f, in)
 	}
 }

@@ -35,10 +35,11 @@ func (g Grant) feedID() ledger.FeedID {
 	return ledger.FeedID{Target: g.Cluster + " " + g.Site, Lane: ledger.LaneAwaited}
 }
 
-// Inbox describes an inbox that replaces files.
+// Inbox describes what an inbox does with the versions of a file.
 type Inbox struct {
-	ID        string // changes with its disk; the ledger may have stored only a prefix
-	Rollbacks int64  // from its [spool.Tally]
+	Updates   bool   // a new version replaces the earlier one, and no other file
+	ID        string // changes with its disk; "" unless the inbox is a mirror, with the option tree or replace
+	Rollbacks int64  // from the [spool.Tally] of a mirror
 }
 
 // Route applies Selection and Admit to a file.

@@ -188,7 +188,7 @@ func (in *Inbox) checkTarget(name string) error {
 	if err := in.layout.checkWindowsPath(name); err != nil {
 		return err
 	}
-	if in.cfg.OnConflict == ConflictSuffix { // a conflict only changes the name
+	if !in.cfg.isMirror() && in.cfg.OnConflict != ConflictReject { // a conflict only changes the name
 		return nil
 	}
 	if spool.IsDirectory(name) { // S6 detects a conflict, and there is no content to save

@@ -34,7 +34,7 @@ type Config struct {
 	// Dir is the inbox directory. It must exist. Open creates <Dir>/.relay, which must be on the
 	// same file system.
 	Dir string
-	// OnConflict decides about a name that is in use. Without Tree, the default is ConflictSuffix.
+	// OnConflict decides about a name that is in use. With Numbered or AcknowledgeProcessed, the default is ConflictSuffix.
 	OnConflict Conflict
 	// Subdirectories accepts names that are paths (see spool.CheckPath) and creates their
 	// directories.
@@ -125,7 +125,7 @@ func (c Config) withDefaults() Config {
 	if c.Results {
 		c.Subdirectories = true
 	}
-	if c.OnConflict == ConflictUpdate && !c.Tree {
+	if isForConsumer := c.Numbered || c.AcknowledgeProcessed; isForConsumer && c.OnConflict == ConflictUpdate {
 		c.OnConflict = ConflictSuffix
 	}
 	if c.FileMode == 0 {
@@ -205,5 +205,14 @@ func (c Config) isMirror() bool { return c.Tree || c.OnConflict == ConflictRepla
 
 // updates reports whether an arrival is an update; see update.go.
 func (c Config) updates(k itemKey, a spool.Arrival) bool {
-	return c.OnConflict == ConflictUpdate && a.IsCopied() && hasVersion(k, a) && !spool.IsDirectory(a.Name)
+	return c.updatesFrom(a) && hasVersion(k, a) && !spool.IsDirectory(a.Name)
+}
+
+// updatesFrom reports whether the files of an arrival's outbox are updates. A sender of version 0.12.0 states no source, and
+// orders its versions only for a mirror.
+func (c Config) updatesFrom(a spool.Arrival) bool {
+	if c.OnConflict != ConflictUpdate {
+		return false
+	}
+	return a.Source != "" || (c.Tree && a.IsCopied())
 }

@@ -120,7 +120,8 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	}
 	in.layout = layout{cfg: &in.cfg, dirs: d}
 	in.parts = partStore{cfg: &in.cfg, dirs: d, index: in.index, log: in.log}
-	tagsInLedger := cfg.isMirror() && (d.hasWindowsNames || lacksTags(cfg.Dir))
+	ordersVersions := cfg.OnConflict == ConflictUpdate || cfg.OnConflict == ConflictReplace
+	tagsInLedger := ordersVersions && (d.hasWindowsNames || lacksTags(cfg.Dir))
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
 	in.publisher = newPublisher(in)

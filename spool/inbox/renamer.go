@@ -17,12 +17,17 @@ import (
 // check and the rename.
 const maxNameAttempts = 8
 
+// maxAlternatives is the number of a name's newest alternatives, such as NAME~2, that are searched for a file. A sender can
+// choose names that make the highest number arbitrarily large.
+const maxAlternatives = 100
+
 // renamer chooses the names of one group, and renames its files into the inbox.
 type renamer struct {
 	in          *Inbox
-	chosen      map[string]bool // names assigned in this group, whether or not they are published yet
-	checkFirst  bool            // check the inbox before choosing a name
-	sawConflict bool            // a check found a name in use
+	chosen      map[string]bool        // names assigned in this group, whether or not they are published yet
+	checkFirst  bool                   // check the inbox before choosing a name
+	yielded     map[yieldedName]string // the paths that updates have got in this group instead of their own
+	sawConflict bool                   // a check found a name in use
 }
 
 func newRenamer(in *Inbox) *renamer { return &renamer{in: in, chosen: map[string]bool{}} }
@@ -57,6 +62,9 @@ func (n *renamer) assignName(s *staging) error {
 	if n.in.cfg.Numbered {
 		return n.in.numbers.assign(r)
 	}
+	if s.yields {
+		return n.assignAlternative(s)
+	}
 	wanted := r.path()
 	if n.in.cfg.OnConflict == ConflictReplace || s.isUpdate || spool.IsDirectory(wanted) {
 		n.chosen[wanted] = true
@@ -66,6 +74,12 @@ func (n *renamer) assignName(s *staging) error {
 		}
 		return nil
 	}
+	return n.assignFreeName(r)
+}
+
+// assignFreeName is assignName for an item that replaces nothing.
+func (n *renamer) assignFreeName(r *row) error {
+	wanted := r.path()
 	n.in.withdrawals.releaseName(wanted, r.key) // a withdrawn file may arrive again
 	isReserved := n.in.withdrawals.isReserved(wanted)
 	if isReserved && n.in.cfg.OnConflict == ConflictReject { // the sender waits for the name
@@ -157,6 +171,26 @@ func notADirectory(dir string) error {
 func (n *renamer) numberedName(name string) (string, error) {
 	number, err := n.freeNumber(name)
 	return spool.SuffixedName(name, strconv.Itoa(number)), err
+}
+
+// alternatives returns the paths that files may have got instead of a wanted path, the newest first. After an error it
+// returns none, and a delivery reports that error.
+func (n *renamer) alternatives(wanted string) (paths []string) {
+	first, err := n.usablePath(wanted)
+	if err != nil {
+		return nil
+	}
+	free, err := n.freeNumber(first)
+	if err != nil {
+		return nil
+	}
+	for number := free - 1; number >= max(2, free-maxAlternatives); number-- {
+		paths = append(paths, spool.SuffixedName(first, strconv.Itoa(number)))
+	}
+	if first != wanted {
+		paths = append(paths, first)
+	}
+	return paths
 }
 
 // freeNumber returns the first number after the numbers that the alternatives of a name use, starting at 2. Thousands

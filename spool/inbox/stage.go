@@ -62,6 +62,7 @@ type staging struct {
 	inode uint64 // only with tagStore.inLedger
 
 	isUpdate     bool       // see update.go
+	yields       bool       // the update leaves its name to another entry
 	mustSetAside bool       // the file at the path of the update must be kept
 	comparison   comparison // with the file at the item's path
 

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 
 	"go.etcd.io/bbolt"
@@ -99,12 +100,12 @@ func (t *tagStore) storedTag(path string, st disk.Stat) (tag string, err error) 
 
 // changesFor returns the tags of a group, and some tags that are obsolete. The caller holds publisher.workMu.
 func (t *tagStore) changesFor(group []*staging) (w tagWrite, err error) {
-	if !t.inLedger || len(group) == 0 {
+	if !slices.ContainsFunc(group, t.storesInLedger) {
 		return w, nil
 	}
 	w.put = make(map[tagKey]string, len(group))
 	for _, s := range group {
-		if !spool.IsDirectory(s.row.name) {
+		if t.storesInLedger(s) && !spool.IsDirectory(s.row.name) {
 			w.put[tagKey{s.row.publishedAs, s.inode}] = s.tag
 		}
 	}
@@ -118,6 +119,11 @@ func (t *tagStore) changesFor(group []*staging) (w tagWrite, err error) {
 		}
 	}
 	return w, err
+}
+
+// storesInLedger reports whether the ledger holds the tag of an item. Only a mirror needs the tags of moved files.
+func (t *tagStore) storesInLedger(s *staging) bool {
+	return t.inLedger && (s.isUpdate || t.cfg.isMirror())
 }
 
 // isObsolete reports whether the file of a tag is known to have left its path.
@@ -137,7 +143,7 @@ func (s *staging) writeTag() error {
 	tag := s.in.tags.tagOf(s.row.key, a)
 	s.tag = tag
 	s.isUpdate = s.in.cfg.updates(s.row.key, a)
-	if s.in.tags.inLedger {
+	if s.in.tags.storesInLedger(s) {
 		st, err := s.f.Stat()
 		s.inode = st.Ino
 		return err

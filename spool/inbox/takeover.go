@@ -93,7 +93,8 @@ func (in *Inbox) newTakeover(q spool.Takeover) (*takeover, error) {
 	t := &takeover{Takeover: q, in: in, tree: disk.NewTree(in.dirs.root.Dir), deadline: in.cfg.seams.now().Add(spool.TakeoverTime)}
 	t.adopted.put = map[tagKey]string{}
 	t.buffer = make([]byte, hashBufferBytes)
-	hasTags := in.tags.inLedger || (!in.dirs.hasWindowsNames && !lacksTags(in.cfg.Dir))
+	hasAttributes := !in.dirs.hasWindowsNames && !lacksTags(in.cfg.Dir)
+	hasTags := hasAttributes || in.cfg.isMirror() // its ledger has all tags
 	if !hasTags {
 		st, err := in.dirs.relay.Stat(ledgerIDFile)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // Under ConflictUpdate, a file from a copied directory is an update. It overwrites only an unchanged earlier version of
@@ -53,8 +54,8 @@ func fingerprintOf(tag string) (f fingerprint) {
 // hasSourceOf reports whether two versions come from one copied directory. The outbox follows a directory to a new path,
 // and the sender's name and the path outlast the outbox.
 func (v version) hasSourceOf(other version) bool {
-	if v.id.Spool == other.id.Spool {
-		return true
+	if v.id.Spool == other.id.Spool { // a sender without credentials can state any outbox id
+		return (v.sender == spool.UnknownSender) == (other.sender == spool.UnknownSender)
 	}
 	return v.fingerprint.source != "" && v.fingerprint.source == other.fingerprint.source && v.isFromNodeOf(other)
 }
@@ -149,6 +150,10 @@ func (n *renamer) update(s *staging) (unpublished bool, err error) {
 		return unpublished, err
 	}
 	found, err := s.examine()
+	if s.mustYield(found, err) {
+		s.yields = true
+		return true, fmt.Errorf("%w: %w", spool.ErrNameTaken, fs.ErrExist)
+	}
 	switch {
 	case errors.Is(err, spool.ErrUnsafe):
 		return true, notADirectory(path.Dir(s.row.publishedAs))
@@ -165,6 +170,64 @@ func (n *renamer) update(s *staging) (unpublished bool, err error) {
 	}
 	s.mustSetAside = true
 	return true, errOccupied
+}
+
+// mustYield reports whether an update takes a numbered name itself, given the result of examine. Only a tree renames the
+// file of another source, because elsewhere a consumer may be reading that file, and would then remove the update instead.
+func (s *staging) mustYield(found occupant, err error) bool {
+	switch {
+	case s.in.cfg.Tree:
+		return false
+	case err != nil:
+		return errors.Is(err, spool.ErrUnsafe) || disk.IsOwn(err)
+	case found == occupantChanged: // the file system may ignore the case of another file's name
+		listed, err := s.in.dirs.root.ListedPath(s.row.publishedAs)
+		return err != nil || path.Base(listed) != path.Base(s.row.publishedAs)
+	}
+	return found == occupantForeign || found == occupantDirectory
+}
+
+// yieldedName identifies the versions of one file within a group.
+type yieldedName struct {
+	outbox spool.SpoolID
+	path   string
+}
+
+// assignAlternative is assignName for an update that yields. It gets the path of another version of its file, if there is
+// one, so that the versions do not accumulate.
+func (n *renamer) assignAlternative(s *staging) error {
+	r := &s.row
+	update, _ := versionOf(s.tag)
+	key := yieldedName{update.id.Spool, r.path()}
+	known := n.yielded[key]
+	if known == "" || known == r.publishedAs { // the latter was tried
+		known = n.findVersion(update, r.path())
+	}
+	if known != "" && known != r.publishedAs {
+		r.publishedAs = known
+	} else if err := n.assignFreeName(r); err != nil {
+		return err
+	}
+	if n.yielded == nil {
+		n.yielded = map[yieldedName]string{}
+	}
+	n.yielded[key] = r.publishedAs
+	r.beside = r.publishedAs
+	if r.publishedAs == r.path() { // the other entry has left
+		r.beside = ""
+	}
+	return nil
+}
+
+// findVersion returns the alternative of a wanted path that has another version of an update's file, or "".
+func (n *renamer) findVersion(update version, wanted string) string {
+	for _, other := range n.alternatives(wanted) {
+		tag, _ := n.in.tags.tagAt(n.in.dirs.root, other, other) // a file without a tag is kept
+		if v, ok := versionOf(tag); ok && v.isVersionOf(update) {
+			return other
+		}
+	}
+	return ""
 }
 
 // setAside gives numbered names to the files that occupy the paths of some updates. The rows get these names first, so that

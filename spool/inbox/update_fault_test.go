@@ -122,7 +122,9 @@ func TestUpdatesDestroyNothingElseThroughFaults(t *testing.T) {
 	t.Parallel()
 	withoutAttributes := func(c *Config, fd *disktest.Disk) { c.seams.openDir = disktest.NewNTFS(fd.Open).Open }
 	for name, change := range map[string]func(*Config, *disktest.Disk){
-		"tree": func(c *Config, _ *disktest.Disk) { asTree(c) },
+		"plain":                             func(*Config, *disktest.Disk) {},
+		"plain without extended attributes": withoutAttributes,
+		"tree":                              func(c *Config, _ *disktest.Disk) { asTree(c) },
 		"tree without extended attributes": func(c *Config, fd *disktest.Disk) {
 			asTree(c)
 			withoutAttributes(c, fd)

@@ -183,3 +183,71 @@ func TestVerificationFindsAFileThatWasSetAside(t *testing.T) {
 		want(t, "beside "+other.directory, north.mustCompare(t, in, true, "old"), spool.MatchRenamed)
 	}
 }
+
+func TestPlainInboxHasTheCurrentVersionOfEachSource(t *testing.T) {
+	t.Parallel()
+	onEachFileSystem(t, func(t *testing.T, open func(*Config)) {
+		dir := t.TempDir()
+		in := mustInbox(t, dir, open)
+		north.mustSend(t, in, 1, "north1")
+		north.mustSend(t, in, 2, "north2")
+		want(t, "a new version", files(t, dir), "a=north2")
+		want(t, "another source yields", south.mustSend(t, in, 1, "south1").Beside, "a~2")
+		south.mustSend(t, in, 3, "south3")
+		south.mustSend(t, in, 2, "south2")
+		want(t, "its versions", files(t, dir), "a=north2 a~2=south3")
+		testSource{"north", "", north.outbox}.mustSend(t, in, 3, "moved")
+		want(t, "a moved file", files(t, dir), "a=north2 a~2=south3 a~3=moved")
+		mustEdit(t, filepath.Join(dir, "a"))
+		north.mustSend(t, in, 4, "north4")
+		want(t, "an edited version", files(t, dir), "a=north4 a~2=south3 a~3=moved a~4=xxxxxx")
+		testSource{spool.UnknownSender, "photos", north.outbox}.mustSend(t, in, 5, "forged")
+		want(t, "a sender without credentials", files(t, dir), "a=north4 a~2=south3 a~3=moved a~4=xxxxxx a~5=forged")
+	})
+}
+
+func TestPlainInboxKeepsTheVersionsOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	in := mustInbox(t, dir)
+	for seq, text := range []string{"one", "two"} {
+		a := north.arrival(uint64(seq), text)
+		a.Source, a.Confirmed = "", &spool.Tally{} // as from a sender of version 0.12.0
+		_, err := put(in, a, text)
+		wantErr(t, "send", err, nil)
+	}
+	want(t, "a repair is due", north.mustCompare(t, in, true, "two"), spool.MatchDiffers)
+	north.mustSend(t, in, 3, "three")
+	want(t, "the files", files(t, dir), "a=three a~2=two a~3=one")
+}
+
+func TestUpdateLeavesAnotherSpellingAlone(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	in := mustInbox(t, dir, func(c *Config) { c.OpenDir = disktest.NewNTFS(disk.Open).Open })
+	twin := north.arrival(1, "twin")
+	twin.Name = "A"
+	_, err := put(in, twin, "twin")
+	wantErr(t, "send", err, nil)
+	north.mustSend(t, in, 2, "old")
+	north.mustSend(t, in, 3, "new")
+	want(t, "the files", files(t, dir), "A=twin a~2=new")
+}
+
+func TestInboxForAConsumerGetsEveryVersion(t *testing.T) {
+	t.Parallel()
+	for what, change := range map[string]func(*Config){
+		"suffix":    func(c *Config) { c.OnConflict = ConflictSuffix },
+		"numbered":  func(c *Config) { c.Numbered = true },
+		"processed": func(c *Config) { c.AcknowledgeProcessed = true },
+	} {
+		dir := t.TempDir()
+		if what == "processed" && CheckTags(dir) != nil {
+			continue
+		}
+		in := mustInbox(t, dir, change)
+		north.mustSend(t, in, 1, "old")
+		north.mustSend(t, in, 2, "new")
+		want(t, what, len(strings.Fields(files(t, dir))), 2)
+	}
+}

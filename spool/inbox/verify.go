@@ -3,7 +3,6 @@ package inbox
 import (
 	"fmt"
 	"path"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,10 +16,6 @@ import (
 
 // writebackTime is the age at which the operating system has certainly written a file of another program to the disk.
 const writebackTime = 10 * time.Minute
-
-// maxRenamed is the number of a name's newest alternatives, such as NAME~2, that a verification examines. A sender can
-// choose names that make the highest number arbitrarily large.
-const maxRenamed = 100
 
 // verification is one call of TakeOver that is a verification.
 type verification struct {
@@ -104,7 +99,7 @@ func (v *verification) verify(c spool.Candidate) (spool.Match, error) {
 }
 
 // replaces reports whether a delivery would take the place of a file of the sender that differs.
-func (v *verification) replaces() bool { return v.in.cfg.isMirror() }
+func (v *verification) replaces() bool { return v.in.cfg.isMirror() || v.in.cfg.updatesFrom(v.Origin) }
 
 // mayBeRenamed reports whether the content under a numbered name is all that a delivery should achieve, given the result
 // for the wanted path. An outdated file of the sender must be replaced, unless it is from another copied directory.
@@ -131,23 +126,7 @@ func positiveMatch(c spool.Candidate) spool.Match {
 // findRenamed looks for the content under the names that a delivery gets after a conflict, and otherwise returns
 // fallback. Without this search, every repair would add another copy.
 func (v *verification) findRenamed(wanted string, c spool.Candidate, fallback spool.Match) (spool.Match, error) {
-	names := newRenamer(v.in)
-	first, err := names.usablePath(wanted)
-	if err != nil {
-		return fallback, nil // the delivery reports the name
-	}
-	free, err := names.freeNumber(first)
-	if err != nil {
-		return fallback, nil
-	}
-	var others []string
-	for number := free - 1; number >= max(2, free-maxRenamed); number-- {
-		others = append(others, spool.SuffixedName(first, strconv.Itoa(number)))
-	}
-	if first != wanted {
-		others = append(others, first)
-	}
-	for _, other := range others {
+	for _, other := range newRenamer(v.in).alternatives(wanted) {
 		switch match, err := v.compareAt(other, c); {
 		case err != nil, match == spool.MatchPending, match == spool.MatchSize:
 			return match, err

@@ -63,6 +63,11 @@ type Feed struct {
 	Inbox         string `json:"inbox,omitempty"`          // in LaneNormal, the last id that the inbox has stated
 	Rollbacks     int64  `json:"rollbacks,omitempty"`      // of that inbox
 	KeepsVersions bool   `json:"keeps_versions,omitempty"` // that inbox has stopped replacing files
+	// Updates, in LaneNormal, reports that the inbox replaces the earlier version of a file, also if it is no mirror.
+	Updates bool `json:"updates,omitempty"`
+	// IsLate, in LaneNormal, reports that the inbox has joined after some entries, and has yet to respond. Version 0.12.0
+	// did not set it, so an upgrade starts no refill.
+	IsLate bool `json:"late,omitempty"`
 	// Accepts is what the inbox last stated. Only LaneNormal of a tree has it.
 	Accepts spool.Acceptance `json:"accepts,omitempty"`
 	IsEnded bool             `json:"ended,omitempty"`

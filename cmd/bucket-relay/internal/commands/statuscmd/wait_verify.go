@@ -113,10 +113,10 @@ func rankOf(kind string) int { return slices.Index(differenceKinds, kind) }
 // notesOn explains the differences that a repair does not correct.
 func notesOn(in httpapi.VerifiedInbox, repairs bool) (notes []string) {
 	if in.Different["differs"] > 0 && !in.Replaces {
-		notes = append(notes, "the inbox does not replace files, so a file that differs is not sent again; remove it there or give the inbox the option `replace`, and use --repair")
+		notes = append(notes, "the inbox keeps every version, so a file that differs is not sent again; remove it there, and use --repair")
 	}
 	if in.Different["renamed"] > 0 {
-		notes = append(notes, "a renamed file has arrived as NAME~2 or similar, because its name was taken; rename it in the inbox, or give the inbox the option `replace` and use --repair")
+		notes = append(notes, "a renamed file has arrived as NAME~2 or similar, because its name was taken; remove the file that has the name, and rename this one")
 	}
 	if in.Different["refused"] > 0 {
 		notes = append(notes, "the inbox does not accept the path of a refused file; it may lack the option `tree` or `subdirectories`")
