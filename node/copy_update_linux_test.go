@@ -113,3 +113,18 @@ func TestConsumerThatTakesTheWholeInboxCausesNoRefill(t *testing.T) {
 		shop.wantInboxEntries(1)
 	})
 }
+
+func TestConsumerThatRemovesTheNextVersionUnreadGetsItAgain(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w, hub := copyingHub(t, "")
+		shop := w.addShop("shop", "")
+		for _, version := range []string{"read", "unread"} {
+			hub.putAged("out/list", version, 0)
+			shop.awaitCopy("list", version)
+		}
+		hub.stop()
+		w.must(os.Remove(filepath.Join(shop.dir, "in", "list")))
+		shop.awaitCopy("list", "unread")
+	})
+}

@@ -42,6 +42,7 @@
 //	health         status.go               remembers the causes of failures
 //	runStore       runs*.go                keeps one run of each job
 //	withdrawals    withdrawals.go          lists the withdrawn files, and reserves their names
+//	replacements   replacements.go         repeats a new version that a consumer may have removed unread
 //	unreadScanner  unread.go               counts the unread files
 //
 // # Terms
@@ -99,6 +100,7 @@
 //	      probe                    a short-lived test file
 //	      probe.new                left by versions 0.3.0 to 0.7.0; see recover.go
 //	    .new.stage/                second links to the stage files, while dirs.go replaces stage/
+//	    replaced/                  second links to the updates that have just replaced a file; see replacements.go
 //	    reserved/                  the names that a worker gives to no new file; see withdrawals.go
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger

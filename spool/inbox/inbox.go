@@ -40,8 +40,9 @@ type Inbox struct {
 	syncer    syncer
 	publisher *publisher
 
-	withdrawals withdrawals
-	runs        runStore
+	withdrawals  withdrawals
+	runs         runStore
+	replacements replacements
 
 	counts  *counts
 	health  health
@@ -126,6 +127,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
 	in.publisher = newPublisher(in)
 	in.runs.in = in
+	in.replacements.in = in
 	in.runs.senders.byOutbox = map[spool.SpoolID]runSender{}
 	in.syncer = syncer{
 		dirs:     d,
@@ -185,6 +187,9 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 		return err
 	}
 	if err := in.loadReservations(); err != nil {
+		return err
+	}
+	if err := in.replacements.load(); err != nil {
 		return err
 	}
 	// Without stage/, recovery deletes all PREPARED rows. Some of them belong to files that the
@@ -301,7 +306,7 @@ func (in *Inbox) release() error {
 		return nil
 	}
 	in.phase = closed
-	return errors.Join(in.scanner.close(), in.closeLedger(), in.dirs.close())
+	return errors.Join(in.scanner.close(), in.replacements.close(), in.closeLedger(), in.dirs.close())
 }
 
 func (in *Inbox) closeLedger() error {

@@ -286,6 +286,11 @@ func (n *renamer) rename(group []*staging, between func()) (done, failed []*stag
 		group = append(group, occupied...)
 		failed = append(failed, rejected...)
 	}
+	if slices.ContainsFunc(done, func(s *staging) bool { return s.isUpdate }) {
+		if err := n.in.replacements.sync(); err != nil {
+			return done, failed, err
+		}
+	}
 	return done, failed, n.finishDirectories(done)
 }
 

@@ -61,10 +61,11 @@ type staging struct {
 	tag   string
 	inode uint64 // only with tagStore.inLedger
 
-	isUpdate     bool       // see update.go
-	yields       bool       // the update leaves its name to another entry
-	mustSetAside bool       // the file at the path of the update must be kept
-	comparison   comparison // with the file at the item's path
+	isUpdate     bool         // see update.go
+	yields       bool         // the update leaves its name to another entry
+	mustSetAside bool         // the file at the path of the update must be kept
+	repeats      *replacement // the update of which the item is a copy; usually nil
+	comparison   comparison   // with the file at the item's path
 
 	step           stagingStep
 	flush          backgroundSync

@@ -209,6 +209,7 @@ func (in *Inbox) checkDisk() {
 	in.obstacles.recheck()
 	in.restoreOverdue()
 	in.runs.check()
+	in.replacements.check()
 	in.scanner.step()
 }
 

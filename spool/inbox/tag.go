@@ -141,8 +141,11 @@ func (s *staging) writeTag() error {
 	a := s.arrival
 	a.Digest = &s.row.digest // the sender need not announce it
 	tag := s.in.tags.tagOf(s.row.key, a)
+	if s.repeats != nil {
+		tag = s.repeats.repeatedTag()
+	}
 	s.tag = tag
-	s.isUpdate = s.in.cfg.updates(s.row.key, a)
+	s.isUpdate = s.repeats != nil || s.in.cfg.updates(s.row.key, a)
 	if s.in.tags.storesInLedger(s) {
 		st, err := s.f.Stat()
 		s.inode = st.Ino

@@ -145,7 +145,7 @@ func (n *renamer) update(s *staging) (unpublished bool, err error) {
 	if err := n.in.layout.checkWindowsPath(s.row.publishedAs); err != nil { // an earlier file of the group may differ only in case
 		return true, err
 	}
-	unpublished, err = n.move(s, false)
+	unpublished, err = n.moveUpdate(s, false)
 	if !unpublished || !errors.Is(err, fs.ErrExist) {
 		return unpublished, err
 	}
@@ -164,12 +164,18 @@ func (n *renamer) update(s *staging) (unpublished bool, err error) {
 	case found == occupantNone:
 		return true, errOccupied // the next attempt finds the path free
 	case found == occupantObsolete:
-		return n.move(s, true)
+		return n.moveUpdate(s, true)
 	case found == occupantNewer:
 		return true, cmp.Or(n.in.tags.checkVersion(s), errOccupied) // the file may have left meanwhile
 	}
 	s.mustSetAside = true
 	return true, errOccupied
+}
+
+// moveUpdate is move for an update.
+func (n *renamer) moveUpdate(s *staging, replace bool) (unpublished bool, err error) {
+	hasSetAside := s.row.beside != "" && s.row.beside != s.row.publishedAs
+	return n.in.replacements.around(s, replace || hasSetAside, func() (bool, error) { return n.move(s, replace) })
 }
 
 // mustYield reports whether an update takes a numbered name itself, given the result of examine. Only a tree renames the
