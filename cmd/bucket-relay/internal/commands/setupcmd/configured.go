@@ -143,7 +143,6 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 		printLine(w, "", "a subdirectory is reported as stuck, unless both ends have --subdirectories")
 	}
 	if u.Copy != "" && !u.Tree && resultsCluster(f.config) == "" { // otherwise the files are probably jobs
-		printLine(w, "", "a changed file arrives as NAME~2, unless the inbox has the option replace or tree")
 		printLine(w, "", "to copy the whole tree, append ,tree to --copy here and to --collect at the inbox")
 	}
 }
