@@ -56,8 +56,10 @@ func TestSiteThatIsOfflineWhenItIsGrantedGetsTheCopiedFilesOnce(t *testing.T) {
 		restartHub()
 
 		offline.start()
-		consume(offline, "existing")
-		consume(offline, "new")
+		for _, shop := range []*resident{offline, later} {
+			consume(shop, "existing")
+			consume(shop, "new")
+		}
 		hub.awaitEmptyOutbox()
 		restartHub()
 		mustDrop(t, hub.dir, "last", "last")

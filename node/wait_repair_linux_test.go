@@ -44,6 +44,7 @@ func TestNoFileAndNoInboxHoldsUpARepair(t *testing.T) {
 		}},
 		"inbox that is off and awaits the same file": {httpapi.WaitPending, func(r *accountRig) {
 			r.inboxes[1].stop()
+			r.must(os.Remove(r.inboxes[0].inboxPath("lost"))) // after a replacement, the inbox would restore it by itself
 			r.write("lost", 20)
 			r.inboxes[0].awaitCopy("lost", r.files["lost"])
 		}},

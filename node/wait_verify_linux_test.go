@@ -108,7 +108,7 @@ func TestRepairAddsNoCopiesToAnInboxThatKeepsFiles(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		w, hub := copyingHub(t, "")
-		shop := w.addShop("shop", "")
+		shop := w.addShop("shop", ", on_conflict: suffix")
 		for _, name := range []string{"changed", "damaged", "gone", "taken"} {
 			mustDrop(t, hub.dir, name, "1")
 		}
