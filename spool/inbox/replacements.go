@@ -110,11 +110,7 @@ func (r *replacements) around(s *staging, displaces bool, move func() (bool, err
 // linkLocked links the stage file of an update. It returns nil if that fails, because delivery does not depend on the link.
 func (r *replacements) linkLocked(s *staging) *replacement {
 	link := s.row.key.id().FileName(s.row.publishedAs)
-	err := r.openLocked()
-	if err == nil {
-		err = disk.WithLongNames(r.in.dirs.stage).Link(s.row.key.stageName(), r.dir, link)
-	}
-	if err != nil && !errors.Is(err, fs.ErrExist) { // the link exists if recovery repeats S6
+	if err := r.createLinkLocked(s.row.key.stageName(), link); err != nil && !errors.Is(err, fs.ErrExist) { // as in a recovery
 		if !r.hasWarned {
 			r.in.log.Warn("cannot keep a link to a new version, so it will not arrive again if a consumer removes it unread",
 				"name", s.row.publishedAs, "err", err, "remedy", "if a program takes files from this inbox, set `on_conflict: suffix`")
@@ -125,6 +121,13 @@ func (r *replacements) linkLocked(s *staging) *replacement {
 	r.isUnsynced = true
 	until := r.in.cfg.seams.now().Add(replacementTime)
 	return &replacement{path: s.row.publishedAs, link: link, tag: s.tag, sender: s.row.provenance.Sender, until: until}
+}
+
+func (r *replacements) createLinkLocked(staged, link string) error {
+	if err := r.openLocked(); err != nil {
+		return err
+	}
+	return disk.WithLongNames(r.in.dirs.stage).Link(staged, r.dir, link)
 }
 
 func (r *replacements) openLocked() error {
@@ -214,7 +217,9 @@ func (r *replacements) repeatAll(removed []*replacement) {
 		switch err := r.repeat(e); {
 		case err == nil:
 			r.in.log.Info("published a new version again, because its name was removed soon after it had replaced another file", "name", e.path)
-		case errors.Is(err, spool.ErrClosed), errors.Is(err, spool.ErrUnavailable), errors.Is(err, spool.ErrFull), errors.Is(err, spool.ErrInDoubt):
+		case errors.Is(err, spool.ErrClosed), errors.Is(err, spool.ErrUnavailable), errors.Is(err, spool.ErrFull):
+			continue
+		case errors.Is(err, spool.ErrInDoubt): // the recovery decides, and ends the watch if it publishes the copy
 			continue
 		case errors.Is(err, errConsumerChanged), errors.Is(err, fs.ErrNotExist): // or a later version has ended the watch
 		default:
@@ -233,8 +238,16 @@ func (r *replacements) repeat(e *replacement) error {
 	}
 	defer func() { _ = f.Close() }() // it was only read
 	v, _ := versionOf(e.tag)
-	a := spool.Arrival{Name: e.path, Size: f.Opened().Size, MTime: v.mtime, Sender: e.sender, From: v.sender, Hops: v.hops, PossibleDuplicate: true}
-	a.Executable = r.in.cfg.Tree && spool.IsExecutable(f.Opened().Mode)
+	a := spool.Arrival{
+		Name:              e.path,
+		Executable:        r.in.cfg.Tree && spool.IsExecutable(f.Opened().Mode),
+		Size:              f.Opened().Size,
+		MTime:             v.mtime,
+		Sender:            e.sender,
+		From:              v.sender,
+		Hops:              v.hops,
+		PossibleDuplicate: true,
+	}
 	if _, below, isNested := strings.Cut(e.path, "/"); isNested && r.in.cfg.BySender {
 		a.Name = below
 	}
