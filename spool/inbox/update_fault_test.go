@@ -95,7 +95,9 @@ func (sc *updateScenario) run() {
 	}
 	for _, group := range updateGroups {
 		sc.send(in, group)
-		sc.check(fmt.Sprint("after sending ", group))
+		if in.Err() == nil { // a recovery in the background would rename files during the listing
+			sc.check(fmt.Sprint("after sending ", group))
+		}
 	}
 	sc.fd.CutPower()
 	_ = in.Close() // releases the descriptors and the lock
