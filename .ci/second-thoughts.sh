@@ -147,13 +147,11 @@ purge_and_start_again() {
 
 # Without its state, host a is a second machine with the same invitation.
 discard_the_state() {
-  local output
-  on a 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*"
-    sudo bucket-relay join a.invite --send files=/srv/A --start --yes'
-  output=$(retry on b 'sudo bucket-relay status --check | grep " invite "')
+  local output join='sudo bucket-relay join a.invite --send files=/srv/A --start --yes'
+  on a 'sudo systemctl stop bucket-relay; sudo sh -c "rm -r /etc/bucket-relay/* /var/lib/bucket-relay/*"'
+  output=$(refusal a "$join")
   on a "echo $(follow b "$output") >a.invite"
-  output=$(on a 'sudo bucket-relay join a.invite --renew')
-  on a "$(grep '^  sudo ' <<<"$output")"
+  on a "$join"
   ends_well discarded /srv/A
 }
 

@@ -45,6 +45,8 @@ func (s *state) apply(index uint64, c Command) (Result, error) {
 		return s.grantPut(index, c.Time, b)
 	case ApprovalPut:
 		return s.approvalPut(index, b)
+	case DevicePut:
+		return s.devicePut(index, b)
 	}
 	panic(fmt.Sprintf("fsm: a command of kind %d was decoded and cannot be applied", c.Body.kind()))
 }

@@ -52,6 +52,7 @@ const (
 	KindCollectorReplace Kind = 12
 	KindGrantPut         Kind = 13
 	KindApprovalPut      Kind = 14
+	KindDevicePut        Kind = 15
 )
 
 // NetworkInit sets the network id. Only the first NetworkInit has an effect.
@@ -130,8 +131,7 @@ type CollectorState struct {
 // removed collector. It returns ErrNotFound if the collector does not exist.
 //
 // If IfSilentSinceMS (Unix milliseconds) is set, the collector is removed only if it is external
-// and has sent no heartbeat after that time. Only log entries that 0.2.0 has stored have this field. Later
-// releases keep a silent collector until an operator removes it.
+// and has sent no heartbeat after that time.
 type CollectorDelete struct {
 	Cluster         ClusterName `json:"cluster,omitempty"` // empty matches any cluster
 	ID              CollectorID `json:"id"`
@@ -296,6 +296,8 @@ func decodeBody(kind Kind, raw []byte) (Body, error) {
 		return bodyOf[GrantPut](raw)
 	case KindApprovalPut:
 		return bodyOf[ApprovalPut](raw)
+	case KindDevicePut:
+		return bodyOf[DevicePut](raw)
 	}
 	return nil, fmt.Errorf("unknown kind %d", kind)
 }

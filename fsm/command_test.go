@@ -30,6 +30,7 @@ var samples = map[string]Body{
 	}},
 	"11-token-revoke":      TokenRevoke{ID: "0011223344556677"},
 	"12-collector-replace": CollectorReplace{ID: "i", Node: "old", Successor: CollectorPut{ID: "i", Cluster: "c", Node: "n", Address: "10.0.0.1"}},
+	"15-device-put":        DevicePut{Token: "a", Device: Device{Node: "far", Fingerprint: "0f"}, Previous: "near"},
 	"14-approval-put":      ApprovalPut{[]GrantApprovals{{Token: "a", Approvals: []Approval{{Node: "far", Key: "k:00000002", Signature: "c2lnbmVk"}}}}},
 	"13-grant-put": GrantPut{[]Grant{
 		{Token: "0011223344556677", Site: "shop-1", Revision: 2, Scopes: []string{"collect:c"}, Withdrawn: []string{"send:c"}, Options: InboxOptions{"c": {"by-sender", "replace"}}, Subdirectories: true, LifetimeMS: 60000},
@@ -100,7 +101,7 @@ func TestDecodeRejectsUnknownInput(t *testing.T) {
 		"truncated header":          sign(KindNodeDelete, 1, "")[:5],
 		"no payload":                sign(KindNodeDelete, 1, ""),
 		"kind 0":                    sign(0, 1, good),
-		"newer kind":                sign(KindApprovalPut+1, 1, good),
+		"newer kind":                sign(KindDevicePut+1, 1, good),
 		"version 0":                 sign(KindNodeDelete, 0, good),
 		"newer version":             sign(KindNodeDelete, 2, good),
 		"trailing JSON":             sign(KindNodeDelete, 1, good+"{}"),

@@ -28,6 +28,9 @@ type Grant struct {
 	// Approvals has the devices that may move to a new network key. Only [ApprovalPut] changes it.
 	Approvals []Approval `json:"approvals,omitempty"`
 
+	// Device is the node that may use the token. Only [DevicePut] changes it. Workers share their token, and have none.
+	Device Device `json:"device,omitzero"`
+
 	// Decisions is empty until the rights are changed at [LevelDecisions].
 	Decisions Decisions `json:"decisions,omitempty"`
 
@@ -87,7 +90,8 @@ func (g Grant) Equal(h Grant) bool {
 		g.Subdirectories == h.Subdirectories
 	sameExpiry := g.LifetimeMS == h.LifetimeMS && g.ExpiresMS == h.ExpiresMS && g.HardLimit == h.HardLimit
 	sameRights := sameScopes && sameOptions && sameExpiry
-	return sameVersion && sameRights && slices.Equal(g.Approvals, h.Approvals) && maps.Equal(g.Decisions, h.Decisions)
+	sameDevices := g.Device == h.Device && slices.Equal(g.Approvals, h.Approvals)
+	return sameVersion && sameRights && sameDevices && maps.Equal(g.Decisions, h.Decisions)
 }
 
 // Grant finds the grant of a token, in logarithmic time.
@@ -142,12 +146,19 @@ func (g Grant) Check() error {
 	if g.LifetimeMS < 0 || g.ExpiresMS < 0 || g.Renews() == (g.ExpiresMS > 0) {
 		return fail(ErrInvalid, "grant %s needs either a lifetime or an expiry", g.Token)
 	}
+	if g.Device != (Device{}) {
+		if err := g.Device.check(g.Token); err != nil {
+			return err
+		}
+	}
 	return cmp.Or(checkApprovals(g.Token, g.Approvals), g.Decisions.check(g.Token), g.SendOptions.check(g.Token))
 }
 
 // level returns the feature level that a grant needs.
 func (g Grant) level() int {
 	switch {
+	case g.Device != Device{}:
+		return LevelDevices
 	case len(g.SendOptions) > 0:
 		return LevelSendOptions
 	case len(g.Decisions) > 0:
@@ -182,6 +193,7 @@ func (s *state) grantPut(index uint64, at time.Time, b GrantPut) (Result, error)
 		}
 		old := grants[i]
 		g.Approvals = old.Approvals
+		g.Device = old.Device
 		g.Withdrawn = slices.Compact(slices.Sorted(slices.Values(slices.DeleteFunc(slices.Concat(old.Withdrawn, old.Scopes), g.Allows))))
 		if err := g.Check(); err != nil {
 			return Result{}, err

@@ -184,7 +184,7 @@ func (p *parser) header(raw []byte) error {
 	if h.TableIndex > h.Applied {
 		return fmt.Errorf("table index %d exceeds applied index %d", h.TableIndex, h.Applied)
 	}
-	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelSendOptions) {
+	if h.MinLevel != 0 && (h.MinLevel < LevelHandover || h.MinLevel > LevelCurrent) {
 		return fmt.Errorf("unknown level %d", h.MinLevel)
 	}
 	p.s.minLevel = h.MinLevel

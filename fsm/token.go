@@ -47,7 +47,8 @@ const (
 	LevelDecisions       = 8  // supports Grant.Decisions
 	LevelSendOptions     = 9  // supports Grant.SendOptions
 	LevelWork            = 10 // supports ScopeWork; no command or snapshot needs it
-	LevelStated          = 11 // is stated in a site's report too; no command or snapshot needs it
+	LevelStated          = 11 // is stated in a site's report too
+	LevelDevices         = 11 // supports DevicePut, Grant.Device and reserved collectors
 
 	// LevelOldest is the level of the oldest release that may be in the network.
 	LevelOldest = LevelWork
@@ -72,6 +73,8 @@ func (c Command) Level() int {
 		return LevelGrants
 	case ApprovalPut:
 		return LevelApprovals
+	case DevicePut:
+		return LevelDevices
 	case CollectorPut:
 		if b.Token != "" {
 			return LevelCollectorTokens

@@ -82,6 +82,11 @@ func (c *Client) CarrySites(ctx context.Context, req KeyCarry) (KeyCarried, erro
 	return out, c.call(ctx, http.MethodPost, "/v1/keys/carry", req, &out, 0)
 }
 
+// PutDevice stores the device of a site's token in the network. Only members may call it.
+func (c *Client) PutDevice(ctx context.Context, put fsm.DevicePut) error {
+	return c.change(ctx, http.MethodPost, "/v1/internal/devices", put)
+}
+
 // PutApprovals stores the approvals of devices in the network. Only members may call it.
 func (c *Client) PutApprovals(ctx context.Context, grants []fsm.GrantApprovals) error {
 	return c.change(ctx, http.MethodPost, "/v1/internal/approvals", ApprovalList{grants})

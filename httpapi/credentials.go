@@ -24,6 +24,10 @@ type TokenRequest struct {
 	Options        map[string][]string `json:"options,omitempty"`
 	Subdirectories bool                `json:"subdirectories,omitempty"` // the site's outboxes and inboxes include subdirectories
 
+	// Reserve makes senders queue files for the site from now on, in each cluster of mode all that it may collect for.
+	// Members of version 0.12.0 reject the field.
+	Reserve bool `json:"reserve,omitempty"`
+
 	// Servers has the https URLs in an invitation for workers. The members warn when too few of them are left.
 	Servers []string `json:"servers,omitempty"`
 }
@@ -36,6 +40,8 @@ type Token struct {
 	Expires time.Time `json:"expires"`
 	By      string    `json:"by,omitempty"` // the creator: a node, or the id of another token
 	Revoked bool      `json:"revoked,omitempty"`
+	// Reserved has the clusters in which the request for a new token has created queues.
+	Reserved []string `json:"reserved,omitempty"`
 	// Site is the name in the token. It is omitted if the network has no record of that site's rights.
 	Site string `json:"site,omitempty"`
 	// Renews is set if the site fetches new tokens with this id. Expires is then the latest expiry that any of them can have.
@@ -65,6 +71,15 @@ type CertificateRequest struct {
 	Key []byte `json:"key"` // the public half of a client node's key pair
 	// NewKey asks for a token of the newest network key. A site sets it only while its table has an approval.
 	NewKey bool `json:"new_key,omitempty"`
+
+	// Members of version 0.12.0 reject the following fields.
+
+	// Fingerprint identifies the machine of a site, which may then return with another key pair.
+	Fingerprint string `json:"fingerprint,omitempty"`
+	// DryRun only tests whether the token would admit Node, and needs no key. The response has no credentials.
+	DryRun bool `json:"dry_run,omitempty"`
+	// Node is the node id for a dry run. It is empty for a machine that has none yet.
+	Node string `json:"node,omitempty"`
 }
 
 const (

@@ -81,6 +81,8 @@ var (
 	ErrPlainOnly = errors.New("the peer does not support encryption, and its address is not in plain_from")
 	// ErrTokenOver is returned for a collector of a client node whose token is no longer valid.
 	ErrTokenOver = errors.New("the token of the collector's node is no longer valid")
+	// ErrReconnect is joined to an error that a new connection may cure, because the caller may have a new certificate.
+	ErrReconnect = errors.New("a new connection is needed")
 	// ErrForbidden is returned when the caller lacks the required right.
 	ErrForbidden = errors.New("not allowed")
 	// ErrCrossOrigin is returned when a browser sends a change from a page of

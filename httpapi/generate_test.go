@@ -4,6 +4,7 @@ import (
 	"flag"
 	"testing"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/apitest/wiretest"
 )
 
@@ -21,7 +22,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 	// The roots are the bodies of requests and responses. The generator finds the types inside them.
 	schemas, err := wiretest.GenerateSchemas([]string{".", "../spool/message"}, names,
 		problemJSON{}, Status{}, ProblemList{}, Reloaded{}, Spools{}, Activity{}, Trace{}, PauseChange{}, Paused{},
-		KeyDependents{}, KeyCarry{}, KeyCarried{}, ApprovalList{}, ReloadRequest{},
+		KeyDependents{}, KeyCarry{}, KeyCarried{}, ApprovalList{}, fsm.DevicePut{}, ReloadRequest{},
 		History{}, HistoryPage{}, SharedSettings{}, Notified{}, Resend{}, Resent{}, Wait{}, Waited{},
 		DeadList{}, DeadFilter{}, DeadChanged{}, QueueList{}, QueueChange{}, QueueChanged{}, QueueSkip{}, QueueSkipped{}, Withdrawal{}, Withdrawn{},
 		Clusters{}, ClusterWithBacklog{}, NamedCollector{}, ClusterChange{}, CollectorChange{}, Registered{}, Members{}, Health{}, Transfer{}, Probe{}, ProbeAnswer{},

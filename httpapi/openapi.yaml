@@ -1114,6 +1114,18 @@ paths:
       responses:
         '204': { $ref: '#/components/responses/Changed' }
         default: { $ref: '#/components/responses/Problem' }
+  /v1/internal/devices:
+    post:
+      operationId: putDevice
+      tags: [internal]
+      x-right: member
+      summary: Store the node that another member has admitted for the token of a site
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/DevicePut' } } }
+      responses:
+        '204': { $ref: '#/components/responses/Changed' }
+        default: { $ref: '#/components/responses/Problem' }
   /v1/certificate:
     post:
       operationId: certifyNode
@@ -1657,6 +1669,9 @@ components:
       properties:
         key: { type: string, format: byte, description: 'the public half of a client node''s key pair' }
         new_key: { type: boolean, description: 'Asks for a token of the newest network key. A site sets it only while its table has an approval.' }
+        fingerprint: { type: string, description: 'Identifies the machine of a site, which may then return with another key pair.' }
+        dry_run: { type: boolean, description: 'Only tests whether the token would admit `node`, and needs no key. The response has no credentials.' }
+        node: { type: string, description: 'The node id for a dry run. It is empty for a machine that has none yet.' }
     Cluster:
       description: 'One cluster of the table.'
       type: object
@@ -1900,6 +1915,19 @@ components:
         scopes: { type: array, items: { type: string } }
         site: { type: string, description: 'the name in an invitation that no listed device uses, or that is for workers' }
         key: { type: string, description: 'id of the network key; omitted if it is unknown' }
+    Device:
+      type: object
+      required: [node]
+      properties:
+        node: { type: string }
+        fingerprint: { type: string }
+    DevicePut:
+      type: object
+      required: [token, device]
+      properties:
+        token: { type: string }
+        device: { $ref: '#/components/schemas/Device' }
+        previous: { type: string }
     Difference:
       description: 'A file that an inbox does not have as it is in the copied directory.'
       type: object
@@ -2014,6 +2042,7 @@ components:
         subdirectories: { type: boolean }
         send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } } }
         approvals: { type: array, items: { $ref: '#/components/schemas/Approval' } }
+        device: { $ref: '#/components/schemas/Device' }
         decisions: { type: object, additionalProperties: { $ref: '#/components/schemas/Decision' } }
         hard_limit: { type: boolean }
         lifetime_ms: { type: integer, format: int64 }
@@ -2130,7 +2159,8 @@ components:
       type: object
       required: [collectors]
       properties:
-        collectors: { type: array, items: { type: string }, description: 'Has the ids of the cluster''s collectors that belong to locked-out devices of the caller''s site. The caller takes over such a collector by registering its id.' }
+        collectors: { type: array, items: { type: string }, description: 'Has the ids of the cluster''s collectors that belong to locked-out devices of the caller''s site, or to its invitation. The caller takes over such a collector by registering its id.' }
+        reserved: { type: boolean, description: 'Set if the first collector is the reservation of an invitation, and so has had no device.' }
     Input:
       description: 'Names the file from which a result was made, according to the result''s worker. The beginning of a path of more than 160 bytes is left out.'
       type: object
@@ -2702,6 +2732,7 @@ components:
         backlog: { type: integer, description: 'Counts the files in the site''s outboxes at its last report. They stay on its device.' }
         retained: { type: integer, description: 'Counts the files that the site had delivered, and that were not processed at its last report.' }
         inboxes: { type: array, items: { $ref: '#/components/schemas/SiteInbox' }, description: 'Has the site''s collectors. They stay in the table, so that files wait for a new device.' }
+        reserved: { type: array, items: { type: string }, description: 'Has the clusters in which files wait for an inbox that the site has never opened. A revocation releases these queues, and a replacement passes them to the new invitation.' }
         for_workers: { type: boolean, description: 'Set if the name is that of an invitation for workers. Inboxes is then empty, because they vanish.' }
     RevokedSites:
       description: 'The response to POST /v1/sites/revoke.'
@@ -3322,6 +3353,7 @@ components:
         expires: { type: string, format: date-time }
         by: { type: string, description: 'the creator: a node, or the id of another token' }
         revoked: { type: boolean }
+        reserved: { type: array, items: { type: string }, description: 'Has the clusters in which the request for a new token has created queues.' }
         site: { type: string, description: 'The name in the token. It is omitted if the network has no record of that site''s rights.' }
         renews: { type: boolean, description: 'Set if the site fetches new tokens with this id. Expires is then the latest expiry that any of them can have.' }
         collectors: { type: array, items: { type: string }, description: 'The sorted ids of the collectors registered with this token. After the token expires or is revoked, they get no files but stay in the table, so that their queued files are not lost.' }
@@ -3344,6 +3376,7 @@ components:
         renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
+        reserve: { type: boolean, description: 'Makes senders queue files for the site from now on, in each cluster of mode all that it may collect for. Members of version 0.12.0 reject the field.' }
         servers: { type: array, items: { type: string }, description: 'Has the https URLs in an invitation for workers. The members warn when too few of them are left.' }
     TokenRights:
       description: 'What a site''s token states. A member has verified its signature.'

@@ -27,6 +27,9 @@ type RevokedSite struct {
 	Retained int `json:"retained,omitempty"`
 	// Inboxes has the site's collectors. They stay in the table, so that files wait for a new device.
 	Inboxes []SiteInbox `json:"inboxes"`
+	// Reserved has the clusters in which files wait for an inbox that the site has never opened. A revocation releases
+	// these queues, and a replacement passes them to the new invitation.
+	Reserved []string `json:"reserved,omitempty"`
 	// IsForWorkers is set if the name is that of an invitation for workers. Inboxes is then empty, because they vanish.
 	IsForWorkers bool `json:"for_workers,omitempty"`
 }
@@ -75,8 +78,10 @@ type FirstDevice struct {
 // Inheritance is the response to GET /v1/clusters/{name}/inheritance.
 type Inheritance struct {
 	// Collectors has the ids of the cluster's collectors that belong to locked-out devices of the
-	// caller's site. The caller takes over such a collector by registering its id.
+	// caller's site, or to its invitation. The caller takes over such a collector by registering its id.
 	Collectors []fsm.CollectorID `json:"collectors"`
+	// IsReserved is set if the first collector is the reservation of an invitation, and so has had no device.
+	IsReserved bool `json:"reserved,omitempty"`
 }
 
 // SiteAdoption is the body of POST /v1/sites/adopt.

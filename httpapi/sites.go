@@ -192,6 +192,12 @@ func AwaitsDevice(table fsm.Table, site, token string) bool {
 	})
 }
 
+// AwaitedRemedy returns the next step for an invited site that has not opened an inbox for which files wait.
+func AwaitedRemedy(site string) message.Text {
+	return message.Format("pass its invitation to %s on that machine; if the site will not join, run %s, which releases its queues",
+		message.Run("join").With("--start").AsRoot().Mention(), message.RunOnMember("sites revoke", message.Site(site)))
+}
+
 // LockedOutRemedy returns the next step for a site whose token is revoked or has expired. It does not ask for
 // a second invitation, which would revoke the first.
 func LockedOutRemedy(table fsm.Table, site, token string) message.Text {

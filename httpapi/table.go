@@ -66,6 +66,9 @@ type ClusterCollector struct {
 	AbsentSince time.Time `json:"absent_since,omitzero"`
 }
 
+// IsReservation is like [fsm.Collector.IsReservation].
+func (m ClusterCollector) IsReservation() bool { return fsm.InvitationOf(m.Node) != "" }
+
 // Failover returns the cluster's failover_after for display. It is empty in mode all, where the
 // setting has no effect.
 func (c Cluster) Failover() string {
@@ -264,6 +267,7 @@ func (m ClusterCollector) collector(cluster fsm.ClusterName) (fsm.Collector, err
 		Port:     m.Port,
 		State:    m.State,
 		External: m.External,
+		Token:    fsm.InvitationOf(m.Node),
 	}
 	if err := fsm.CheckIdent(m.ID); err != nil {
 		return out, err

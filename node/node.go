@@ -213,6 +213,7 @@ func (n *Node) startLoops() {
 	}
 	if n.cfg.Kind() != config.KindStatic {
 		n.loops.Go(n.outboxes.Router.RouteLoop)
+		n.loops.Go(n.outboxes.Router.ReleaseLoop)
 	}
 }
 

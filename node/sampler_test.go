@@ -138,6 +138,8 @@ type leaderless struct {
 	isLost atomic.Bool
 }
 
+func (healthyParts) AwaitedSites() []network.AwaitedSite { return nil }
+
 func (healthyParts) InvitedPools() []httpapi.InvitedPool { return nil }
 
 func (n *leaderless) Status(*httpapi.Status) spool.Condition {

@@ -88,6 +88,7 @@ func TestThreatEachRouteChecksItsRight(t *testing.T) {
 		"GET /v1/tokens": httpapi.RightOperate, "POST /v1/login-links": httpapi.RightRead, "POST /v1/internal/tokens": httpapi.RightMember,
 		"GET /v1/clusters": httpapi.RightFollow, "GET /v1/clusters/{name}": httpapi.RightFollow, "GET /clusters": httpapi.RightFollow,
 		"GET /v1/tunnel": httpapi.RightFollow, "GET /v1/tunnel/{address}": httpapi.RightFollow, "GET /v1/tunnels": httpapi.RightRead, "GET /v1/reach/{address}": httpapi.RightFollow,
+		"POST /v1/internal/devices":   httpapi.RightMember,
 		"POST /v1/internal/approvals": httpapi.RightMember, "GET /v1/internal/notified": httpapi.RightMember,
 		"POST /v1/certificate": httpapi.RightFollow, "POST /v1/watch": httpapi.RightFollow, "POST /v1/sites/{site}/leave": httpapi.RightFollow, "POST /v1/internal/sites": httpapi.RightMember, "POST /v1/internal/grants": httpapi.RightMember,
 		"PUT /v1/clusters/{name}/collectors/{id}": httpapi.RightCollect, "DELETE /v1/clusters/{name}/collectors/{id}": httpapi.RightCollect,

@@ -103,6 +103,7 @@ var api = []Route{
 	{"GET /v1/sites", httpapi.RightRead, consensus},
 	{"DELETE /v1/sites/{site}?force", httpapi.RightOperate, consensus | forPage},
 	{"POST /v1/sites/rights", httpapi.RightOperate, consensus | forPage},
+	{"POST /v1/internal/devices", httpapi.RightMember, consensus},
 	{"POST /v1/internal/grants", httpapi.RightMember, consensus},
 	{"POST /v1/sites/revoke", httpapi.RightOperate, consensus | forPage},
 	{"POST /v1/sites/adopt", httpapi.RightOperate, consensus},

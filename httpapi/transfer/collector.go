@@ -211,6 +211,9 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if errors.Is(err, httpapi.ErrMethod) {
 		w.Header().Set("Allow", c.allowedMethods(r.URL.Path))
 	}
+	if errors.Is(err, httpapi.ErrReconnect) {
+		w.Header().Set("Connection", "close")
+	}
 	shown := httpapi.ProblemOf(err)
 	if isStranger {
 		shown = concealProblem(shown)

@@ -77,6 +77,11 @@ func (c *Control) authorizeCaller(r *http.Request, right httpapi.Right, cluster 
 	if token = withoutWithdrawn(token, table); text != "" {
 		from.token = token
 	}
+	if actsAsNode := right == httpapi.RightNode || right == httpapi.RightCollect; actsAsNode && who.Client != "" {
+		if err := checkDevice(table, token.ID, who.Client); err != nil {
+			return err
+		}
+	}
 	if right == httpapi.RightNode && who.Client != "" && who.Client == cluster {
 		return nil
 	}

@@ -198,6 +198,7 @@ func (c *Control) Reload(next Settings) {
 	}
 	if c.client != nil && next.Security.Token != "" {
 		c.client.setFallback(string(next.Security.TokenInFile))
+		c.client.setTokenPath(next.Security.TokenFile)
 		c.client.setToken(string(next.Security.Token))
 		c.guard.SetRules(next.rules())
 	}

@@ -55,11 +55,12 @@ type clientCredentials struct {
 	tokenChanged chan struct{} // capacity 1: the token may have changed
 	current      atomic.Pointer[ownToken]
 
-	mu       sync.Mutex // guards the fields below
-	token    string
-	fallback fallbackToken
-	issued   keyring.Credentials
-	renewErr error // why the last renewal failed
+	mu        sync.Mutex // guards the fields below
+	token     string
+	tokenPath string // the setting network.token_file
+	fallback  fallbackToken
+	issued    keyring.Credentials
+	renewErr  error // why the last renewal failed
 }
 
 // ownToken is a client node's current token, and when its token or certificate last changed.
@@ -107,6 +108,7 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 		renewErr:     errors.New("no server has responded yet"),
 	}
 	cc.setFallback(string(c.Settings.Security.TokenInFile))
+	cc.setTokenPath(c.Settings.Security.TokenFile)
 	if err := cc.loadOrCreate(path); err != nil {
 		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's collectors from the network and delete the file to start as a new node", path, err)
 	}
@@ -227,7 +229,12 @@ func (cc *clientCredentials) renew(ctx context.Context, server *httpapi.Client) 
 // requestCertificate returns a member's response. It fails if the response has a token that does not renew the current one.
 func (cc *clientCredentials) requestCertificate(ctx context.Context, server *httpapi.Client) (Certified, error) {
 	var got Certified
-	err := server.Certify(ctx, httpapi.CertificateRequest{Key: cc.key.Public(), NewKey: cc.wantsNewKey}, &got)
+	req := httpapi.CertificateRequest{Key: cc.key.Public(), NewKey: cc.wantsNewKey, Fingerprint: cc.fingerprint()}
+	err := server.Certify(ctx, req, &got)
+	if errors.Is(err, httpapi.ErrBadBody) { // from a member of version 0.12.0
+		req.Fingerprint = ""
+		err = server.Certify(ctx, req, &got)
+	}
 	if _, rejected := errors.AsType[*httpapi.Problem](err); rejected {
 		cc.wantsNewKey = false // the node still needs its certificate if it gets no new token
 	}

@@ -72,8 +72,9 @@ func (c *Control) RecordsFor(r *http.Request) (fsm.Token, fsm.Grant) {
 
 // checkSiteOptions validates the fields of a request that only a site's token can have.
 func checkSiteOptions(req httpapi.TokenRequest) error {
-	if req.Site == "" && (req.Renew || req.Subdirectories || len(req.Options) > 0) {
-		return fmt.Errorf("%w: renew, options and subdirectories need a site", httpapi.ErrInvalid)
+	hasSiteOptions := req.Renew || req.Reserve || req.Subdirectories || len(req.Options) > 0
+	if req.Site == "" && hasSiteOptions {
+		return fmt.Errorf("%w: renew, reserve, options and subdirectories need a site", httpapi.ErrInvalid)
 	}
 	if len(req.Options) > MaxScopes {
 		return fmt.Errorf("%w: options has more than %d clusters", httpapi.ErrInvalid, MaxScopes)

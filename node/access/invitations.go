@@ -111,6 +111,7 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		Valid:       cmp.Or(req.Valid, invitedLifetime),
 		Site:        req.Name,
 		Renew:       req.Valid == "",
+		Reserve:     true,
 		Options:     req.Options,
 		SendOptions: req.SendOptions,
 	}

@@ -22,6 +22,15 @@ type Member interface {
 	// Read and Write run at the leader. If that is another member, they use call to forward the request.
 	Read(ctx context.Context, here func(fsm.View), call func(context.Context, *httpapi.Client) error) error
 	Write(ctx context.Context, body fsm.Body, call func(context.Context, *httpapi.Client) error) (fsm.Result, error)
+	// CheckLevel returns ErrOutdated if any member is below a feature level.
+	CheckLevel(level int) error
+
+	// Reserve makes senders queue files for the inboxes that a grant's site has yet to open, and returns their clusters.
+	Reserve(ctx context.Context, g fsm.Grant) (clusters []string, err error)
+	// LastDevice returns the node that has used a token, even if its grant has no device, or "".
+	LastDevice(token string) string
+	// IsConnected reports whether a process of a site's node seems to be running.
+	IsConnected(node string) bool
 
 	// Members lists the members with the ids of their network keys.
 	Members() httpapi.Members
@@ -83,6 +92,11 @@ func (rs Records) RevokeToken(ctx context.Context, id string) error {
 // RevokeListed is like RevokeToken for a token that [Records.Tokens] has just listed. It does not read the list again.
 func (rs Records) RevokeListed(ctx context.Context, id string) error {
 	return rs.writeToken(ctx, fsm.TokenRevoke{ID: id}, func(ctx context.Context, c *httpapi.Client) error { return c.RevokeToken(ctx, id) })
+}
+
+// Reserve calls [Member.Reserve].
+func (rs Records) Reserve(ctx context.Context, g fsm.Grant) (clusters []string, err error) {
+	return rs.member.Reserve(ctx, g)
 }
 
 // maxGrantBytes keeps a list of grants within the limit for the body of a request to the leader.

@@ -24,11 +24,14 @@ func LostRightsRemedy() message.Text {
 		message.RunOnMember("sites adopt"), message.Run("sites set").Mention())
 }
 
-// Fault returns a stuck condition while the members say that this site's token has changes that they lack. It does
-// not block.
+// Fault returns a stuck condition while the members refuse this machine, or say that its token has changes that they
+// lack. It does not block.
 func (c *Control) Fault() spool.Condition {
-	if c.client == nil || !c.client.hasLostChanges.Load() {
+	if c.client == nil {
 		return spool.Condition{}
+	}
+	if refusal := c.client.refusal(); !refusal.OK() || !c.client.hasLostChanges.Load() {
+		return refusal
 	}
 	return spool.Stuck(spool.CodeToken, "this site's token has changes of its rights that the network has lost, as after a restore; "+
 		"the site keeps its outboxes and inboxes meanwhile", LostRightsRemedy())

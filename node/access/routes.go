@@ -22,6 +22,7 @@ func (t Tokens) Handlers() admin.Handlers {
 	}
 	if !t.static {
 		handlers["POST /v1/internal/grants"] = admin.OnParsed(t.records, admin.Body, Records.servePutGrants)
+		handlers["POST /v1/internal/devices"] = admin.OnParsed(t.records, admin.Body, Records.servePutDevice)
 		handlers["POST /v1/internal/approvals"] = admin.OnParsed(t.records, admin.Body, Records.servePutApprovals)
 	}
 	return handlers
@@ -109,6 +110,18 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 	if err := checkCallerKey(r.Context(), ring); err != nil {
 		return err
 	}
+	if req.DryRun {
+		if err := t.admitDevice(r, token, req); err != nil {
+			return err
+		}
+		return admin.WriteJSON(w, Certified{Credentials: keyring.Credentials{Certificate: [][]byte{}, Keys: []keyring.PublicKey{}}})
+	}
+	if err := keyring.CheckPublicKey(req.Key); err != nil { // an invalid request must not use up the invitation
+		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
+	}
+	if err := t.admitDevice(r, token, req); err != nil {
+		return err
+	}
 	var asker device
 	if req.NewKey {
 		asker = device{ring, keyring.ProvenID(r.TLS, req.Key)}
@@ -125,7 +138,11 @@ func (t Tokens) serveCertificate(w http.ResponseWriter, r *admin.Request) error 
 			out.Token = ring.SignAgain(next, next.Key)
 		}
 	}
-	out.Credentials, err = ring.Issue(req.Key, token, time.Now())
+	issue := ring.Issue
+	if isOfSite := token.Holder != "" && !token.May(keyring.ScopeAdmin); isOfSite && isCommand(r) {
+		issue = ring.IssueToCommand
+	}
+	out.Credentials, err = issue(req.Key, token, time.Now())
 	if err != nil {
 		return httpapi.Problemf(httpapi.ErrInvalid, "%v", err)
 	}

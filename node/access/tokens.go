@@ -120,6 +120,14 @@ func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.T
 		out.Site = req.Site
 		out.Renews = req.Renew
 	}
+	if req.Reserve && !token.IsForWorkers() {
+		reserved, err := rs.Reserve(ctx, firstGrant(token))
+		if err != nil {
+			_ = rs.RevokeListed(ctx, token.ID) // nobody has the token; if this fails too, the status shows its queues
+			return httpapi.Token{}, err
+		}
+		out.Reserved = reserved
+	}
 	if len(req.Servers) > 0 {
 		rs.member.RecordInvitedServers(token.ID, req.Servers)
 	}

@@ -19,7 +19,10 @@ func (c *Control) AuthorizeUpload(r *http.Request, right httpapi.Right, cluster 
 	if c.guard == nil {
 		return nil
 	}
-	return c.Authorize(r, right, cluster)
+	if err := c.Authorize(r, right, cluster); err != nil {
+		return err
+	}
+	return c.checkUploader(r)
 }
 
 // isOtherUser reports whether only the user distinguishes the senders, and a sender is not known to be the node's own

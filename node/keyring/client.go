@@ -61,6 +61,19 @@ func (k ClientKey) Public() []byte { return publicBytes(&k.private.PublicKey) }
 // ID returns the node id that is derived from the key pair.
 func (k ClientKey) ID() string { return clientID(k.Public()) }
 
+var errPublicKey = errors.New("invalid public key for a client node")
+
+// CheckPublicKey returns an error unless [Ring.Issue] accepts a public key.
+func CheckPublicKey(public []byte) error {
+	if _, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public); err != nil {
+		return errPublicKey
+	}
+	return nil
+}
+
+// IDOf returns the node id of a public key.
+func IDOf(public []byte) string { return clientID(public) }
+
 // clientID returns a version 8 UUID (RFC 9562) with 122 bits of the public key's digest. Other
 // nodes have random version 4 UUIDs.
 func clientID(public []byte) string {
@@ -120,11 +133,32 @@ const credentialsLifetime = 30 * 24 * time.Hour
 // CheckCollector). The client node presents it to other nodes instead of the token, which they
 // could reuse. A saved certificate that 0.4.0 or earlier has issued names no holder.
 func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error) {
+	return r.certify(public, t, now.Add(credentialsLifetime), nil)
+}
+
+const (
+	// commandLifetime is short, because the token may belong to another machine by the time that the certificate is used.
+	commandLifetime = 24 * time.Hour
+	// commandMark is in the subject of a command's certificate.
+	commandMark = "command"
+)
+
+// IssueToCommand is like [Ring.Issue] for a command that uses the token of a site.
+func (r *Ring) IssueToCommand(public []byte, t Token, now time.Time) (Credentials, error) {
+	return r.certify(public, t, now.Add(commandLifetime), []string{commandMark})
+}
+
+// IsOfCommand reports whether a peer's certificate is from [Ring.IssueToCommand]. The caller must first have authenticated
+// the connection with PeerOf.
+func IsOfCommand(conn *tls.ConnectionState) bool {
+	return slices.Contains(conn.PeerCertificates[0].Subject.Province, commandMark)
+}
+
+func (r *Ring) certify(public []byte, t Token, until time.Time, marks []string) (Credentials, error) {
 	key, err := ecdsa.ParseUncompressedPublicKey(elliptic.P256(), public)
 	if err != nil {
-		return Credentials{}, errors.New("invalid public key for a client node")
+		return Credentials{}, errPublicKey
 	}
-	until := now.Add(credentialsLifetime)
 	if t.Expires.Before(until) {
 		until = t.Expires
 	}
@@ -143,6 +177,7 @@ func (r *Ring) Issue(public []byte, t Token, now time.Time) (Credentials, error)
 			OrganizationalUnit: []string{strings.Join(send, " ")},
 			Organization:       []string{collectAttribute(t)},
 			Locality:           strings.Fields(t.NameOf(clientID(public))),
+			Province:           marks,
 		},
 		names: []string{clientID(public) + clientName},
 		from:  validFrom,

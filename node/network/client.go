@@ -295,23 +295,23 @@ func (c *client) isTaken(ctx context.Context, address string) bool {
 	return dial.Is(err, syscall.EADDRINUSE)
 }
 
-// inheritance returns the collectors of a cluster that this node may take over from a former device of its site.
-func (c *client) inheritance(ctx context.Context, cluster fsm.ClusterName) (ids []fsm.CollectorID, err error) {
+// inheritance returns the collectors of a cluster that this node may take over from its invitation or a former device.
+func (c *client) inheritance(ctx context.Context, cluster fsm.ClusterName) (got httpapi.Inheritance, err error) {
 	if !keyring.IsClient(c.id.Get().NodeID) {
-		return nil, nil
+		return got, nil
 	}
-	err = c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) error {
+	err = c.servers.DoUnlessOutage(ctx, func(ctx context.Context, server *httpapi.Client, legacy bool) (err error) {
 		if legacy {
 			return nil
 		}
 		if err := c.host.RegistrationErr(server.Addr()); err != nil {
 			return site.Unsent(err)
 		}
-		got, err := server.Inheritance(ctx, string(cluster))
-		ids = slices.DeleteFunc(got.Collectors, func(id fsm.CollectorID) bool { return fsm.CheckIdent(string(id)) != nil })
+		got, err = server.Inheritance(ctx, string(cluster))
+		got.Collectors = slices.DeleteFunc(got.Collectors, func(id fsm.CollectorID) bool { return fsm.CheckIdent(string(id)) != nil })
 		return err
 	})
-	return ids, err
+	return got, err
 }
 
 // leave removes a client node from its network. The reports end first: removing a collector ends the

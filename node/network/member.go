@@ -224,6 +224,7 @@ func (m *Member) start(ctx context.Context, contested *contenders) {
 		releases.loop,         // finds the nodes that are too old
 		m.sites.Loop,          // saves and shares the sites
 		m.expiryLoop,          // removes the workers that have vanished
+		m.invitationLoop,      // records the devices of sites, and ends reservations
 		m.legacy.offers.loop,  // watches the ports offered to legacy collectors
 	} {
 		m.wg.Go(func() { loop(ctx) })

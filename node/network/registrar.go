@@ -58,7 +58,7 @@ type registrar struct {
 	assignments  *assignments
 	onSuccession func() // see Collectors.OnSuccession; may be nil
 	log          *slog.Logger
-	inheritance  func(context.Context, fsm.ClusterName) ([]fsm.CollectorID, error) // nil on a member
+	inheritance  func(context.Context, fsm.ClusterName) (httpapi.Inheritance, error) // nil on a member
 	// isListed is nil on a client node, and after checkDelisted has succeeded.
 	isListed func(context.Context, fsm.CollectorID) (bool, error)
 	open     func(ctx context.Context, c config.Collector, former fsm.CollectorID) (closeCollector func(context.Context) error, err error)
@@ -213,7 +213,9 @@ func (r *registrar) isListedForOther() bool {
 // reportSuccession calls onSuccession if the collector has never been registered from this data directory,
 // and the table has it under another node.
 func (r *registrar) reportSuccession() {
-	if r.onSuccession != nil && r.stored().Port == 0 && r.isListedForOther() {
+	listed, _ := r.tables.current().Clusters[r.cfg.Cluster].Collector(r.effective.ID)
+	hasPredecessor := r.isListedForOther() && !listed.IsReservation()
+	if r.onSuccession != nil && r.stored().Port == 0 && hasPredecessor {
 		r.onSuccession()
 	}
 }
@@ -271,21 +273,21 @@ func (r *registrar) inherit(ctx context.Context) error {
 	if r.inheritance == nil || r.cfg.ID != "" || r.stored().Port != 0 || r.stored().Former != "" {
 		return nil
 	}
-	ids, err := r.inheritance(ctx, r.cfg.Cluster)
-	if err != nil || len(ids) == 0 {
+	inherited, err := r.inheritance(ctx, r.cfg.Cluster)
+	if err != nil || len(inherited.Collectors) == 0 {
 		return err
 	}
-	if r.onSuccession != nil {
+	if r.onSuccession != nil && !inherited.IsReserved {
 		r.onSuccession()
 	}
-	if err := r.assignments.adopt(r.cfg.Spool, ids); err != nil {
+	if err := r.assignments.adopt(r.cfg.Spool, inherited.Collectors); err != nil {
 		return err
 	}
 	id := r.stored().ID
 	if id == r.effective.ID {
 		return nil
 	}
-	r.log.Info("collector takes the id of the site's former device", "collector", r.effective.ID, "next", id)
+	r.log.Info("collector takes the id that the network has for this site", "collector", r.effective.ID, "next", id)
 	r.effective.ID = id
 	return r.close(ctx)
 }

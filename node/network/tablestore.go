@@ -217,7 +217,7 @@ func (s *tableStore) setAbsent(absent map[fsm.CollectorID]time.Time) {
 		if isKnown || s.log == nil {
 			continue
 		}
-		if c, _ := s.table.Collector(id); !s.table.InvitesWorkers(c.Cluster) {
+		if c, _ := s.table.Collector(id); !s.table.InvitesWorkers(c.Cluster) && !c.IsReservation() {
 			s.log.Warn("collector is absent; its files stay queued until it returns or is removed",
 				"collector", id, "last_heartbeat", since)
 		}

@@ -118,6 +118,9 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 	if c.OK() {
 		return c
 	}
+	if reserved := reservedCondition(q, loopback.Table()); !reserved.OK() {
+		return reserved
+	}
 	if fault := loopback.Remote(q.Cluster, q.Collector); !fault.OK() {
 		fault.Since = c.Since
 		return fault
@@ -130,7 +133,11 @@ func queueCondition(q delivery.QueueStatus, loopback network.LoopbackCheck) spoo
 		former := loopback.Former(q.Collector) // after a restart, the queue knows only the collector's id
 		q.NodeName = cmp.Or(q.NodeName, former.NodeName)
 		q.Token = cmp.Or(q.Token, former.Token)
-		c.SetRemedy("%s", stranded{q, loopback.Table(), loopback.ActiveSince}.remedy())
+		queue := stranded{q, loopback.Table(), loopback.ActiveSince}
+		c.SetRemedy("%s", queue.remedy())
+		if former.IsReservation {
+			c.SetRemedy("%s", message.First(otherInboxRemedy(queue), c.RemedyText()))
+		}
 		if q.NodeName == "" { // the collector was never in this node's table, so it may belong to a lost network
 			c.SetRemedy("%s", message.First(loopback.AdoptionRemedy(), c.RemedyText()))
 		}

@@ -98,9 +98,7 @@ func (q stranded) possibleOwner() string {
 func (q stranded) clusterRemedy() message.Text {
 	const condition = "if the inbox will not return"
 	cluster := q.table.Clusters[q.Cluster]
-	active := slices.DeleteFunc(slices.Clone(cluster.Collectors), func(c fsm.Collector) bool {
-		return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token)
-	})
+	active := q.active()
 	switch {
 	case len(active) == 0:
 		return nil
@@ -113,6 +111,13 @@ func (q stranded) clusterRemedy() message.Text {
 		return message.Format("%s, accept possible duplicates and %s", condition, q.moveTo(active))
 	}
 	return message.Format("%s, %s", condition, q.moveTo(active))
+}
+
+// active returns the collectors of the queue's cluster that accept files.
+func (q stranded) active() []fsm.Collector {
+	return slices.DeleteFunc(slices.Clone(q.table.Clusters[q.Cluster].Collectors), func(c fsm.Collector) bool {
+		return c.State == fsm.StateDraining || q.table.IsRevoked(c.Token)
+	})
 }
 
 // hasOnlyCopies reports whether each file was also queued for one of the active collectors. It is not enough that

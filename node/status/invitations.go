@@ -13,7 +13,32 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// This file watches the invitations for workers. It reads them from the table, because a pool may have no worker for months.
+// This file watches the invitations. It reads them from the table, because a pool may have no worker for months.
+
+// awaitedWarningTime is how long senders may queue files for an invited site before that is a warning.
+const awaitedWarningTime = 7 * 24 * time.Hour
+
+// awaitedIssues returns the invited sites for which senders may keep queueing files in vain.
+func (r *Reporter) awaitedIssues() (all []health.Issue) {
+	now := time.Now()
+	for _, site := range r.cfg.Network.AwaitedSites() {
+		var c spool.Condition
+		switch {
+		case !site.HasJoined && now.After(site.Expires):
+			c = spool.Waiting(spool.CodeInvitation,
+				fmt.Sprintf("its invitation has expired unused at %s, and senders still queue files for it", site.Expires.Format(time.RFC3339)),
+				message.Format("run %s, and then %s", httpapi.ReplaceCommand(site.Name), httpapi.AwaitedRemedy(site.Name)))
+		case now.Sub(site.Made) > awaitedWarningTime:
+			c = spool.Waiting(spool.CodeInvitation,
+				fmt.Sprintf("it was invited at %s and has not opened its inbox, so senders queue files for it", site.Made.Format(time.RFC3339)),
+				httpapi.AwaitedRemedy(site.Name))
+		default:
+			continue
+		}
+		all = append(all, health.Subject{Kind: health.KindSite, Name: site.Name}.Issue("invitation "+site.Token, c))
+	}
+	return all
+}
 
 // invitationIssues returns the pools that cannot get new workers, or soon cannot.
 func (r *Reporter) invitationIssues(outboxes []sending.Status, sites []httpapi.Site) (all []health.Issue) {

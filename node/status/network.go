@@ -29,6 +29,7 @@ type Network interface {
 	Table() (fsm.Table, <-chan struct{})
 	Sites() []httpapi.Site
 	InvitedPools() []httpapi.InvitedPool
+	AwaitedSites() []network.AwaitedSite
 	InvitedServers(token string) []string
 }
 

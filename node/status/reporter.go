@@ -203,7 +203,7 @@ func (r *Reporter) read(now roles) Snapshot {
 	issues = slices.Concat(issues, r.briefAbsences(), r.clusterIssues(now.outboxes, sites),
 		r.pauseIssues(st.Pauses), setAsideIssues(now.inboxes))
 	if !r.cfg.IsClient {
-		issues = slices.Concat(issues, r.tableIssues(now.outboxes), r.invitationIssues(now.outboxes, sites))
+		issues = slices.Concat(issues, r.tableIssues(now.outboxes), r.invitationIssues(now.outboxes, sites), r.awaitedIssues())
 	}
 	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }

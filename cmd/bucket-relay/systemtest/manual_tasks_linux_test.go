@@ -53,7 +53,7 @@ func startTaskHosts(t *testing.T, sites ...string) taskHosts {
 func (hosts taskHosts) addSite(name, cluster, dir string) {
 	hosts["hub"].run("bucket-relay invite " + name + " --collect " + cluster + " > invitation")
 	hosts[name].run("bucket-relay join invitation --collect " + cluster + "=" + dir + " --start")
-	hosts["hub"].await("bucket-relay collectors", "… "+cluster+" …")
+	hosts["hub"].await("bucket-relay collectors", "… "+cluster+" … "+name+" active…")
 }
 
 var (

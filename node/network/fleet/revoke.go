@@ -186,6 +186,12 @@ func (h Holders) Describe(holder Holder) httpapi.RevokedSite {
 		out.IsForWorkers = true
 		return out
 	}
+	for _, name := range h.table.Names() {
+		isReserved := func(c fsm.Collector) bool { return c.IsReservation() && slices.Contains(out.Tokens, c.Token) }
+		if slices.ContainsFunc(h.table.Clusters[name].Collectors, isReserved) {
+			out.Reserved = append(out.Reserved, string(name))
+		}
+	}
 	for _, s := range holder.Devices {
 		out.Backlog += s.Backlog
 		out.Retained += s.Retained.Files
@@ -350,7 +356,9 @@ func (a Admin) ReplaceSite(r *admin.Request, site string, req httpapi.SiteReplac
 	}
 	// The new token comes first, so that a failure never locks a site out without an invitation. If the
 	// revocation fails, no client has seen the new token, and a repeated request revokes it too.
-	token, err := a.Tokens.NewToken(r.Context(), out.Request)
+	invitation := out.Request
+	invitation.Reserve = true
+	token, err := a.Tokens.NewToken(r.Context(), invitation)
 	if err != nil {
 		return out, err
 	}

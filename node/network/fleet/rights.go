@@ -55,7 +55,23 @@ func (a Admin) setRights(ctx context.Context, req httpapi.SiteChange) (none http
 		return none, fmt.Errorf("%w; some sites may have been changed, and it is safe to repeat the change", err)
 	}
 	_ = a.Member.Confirm(ctx) // after an error, this member enforces the change as soon as it arrives
-	return done, nil
+	if len(req.Collect) == 0 {
+		return done, nil
+	}
+	return done, a.reserveForUnused(ctx, grants, table)
+}
+
+// reserveForUnused creates the queues for the new inboxes of the invitations that no machine has used.
+func (a Admin) reserveForUnused(ctx context.Context, changes []grantChange, table fsm.Table) error {
+	devices := a.Sites.LastDevices(table)
+	for _, change := range changes {
+		if g := change.next; g.Device.Node == "" && devices[g.Token] == "" {
+			if _, err := a.Records.Reserve(ctx, g); err != nil {
+				return message.Errorf("the rights have changed, but the site may miss files until it joins: %w; %s creates its queues", err, httpapi.ReplaceCommand(g.Site))
+			}
+		}
+	}
+	return nil
 }
 
 // rightsHolder is a site, or an invitation that no machine has used yet.

@@ -106,7 +106,14 @@ func (a Admin) serveInheritance(w http.ResponseWriter, r *admin.Request) error {
 		}
 		table, _ := a.Sites.cfg.Table()
 		heir := Heir{Site: caller.Site, Token: caller.Token}
-		out.Collectors = append(out.Collectors, a.Sites.Inheritance(table, fsm.ClusterName(r.PathValue("name")), heir)...)
+		cluster := fsm.ClusterName(r.PathValue("name"))
+		out.Collectors = append(out.Collectors, a.Sites.Inheritance(table, cluster, heir)...)
+		if len(out.Collectors) == 0 {
+			out.Collectors = append(out.Collectors, contested(table, cluster, caller)...)
+		} else {
+			first, _ := table.Clusters[cluster].Collector(out.Collectors[0])
+			out.IsReserved = first.IsReservation()
+		}
 	}
 	return admin.WriteJSON(w, out)
 }

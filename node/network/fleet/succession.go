@@ -1,6 +1,8 @@
 package fleet
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,7 +20,7 @@ type Heir struct {
 }
 
 // Inheritance returns the collectors of a cluster that a device may take over, because they belong to former
-// devices of its site. Collectors whose site is proven by a token come first.
+// devices of its site or are reserved for it. Collectors whose site is proven by a token come first.
 func (t *Tracker) Inheritance(table fsm.Table, cluster fsm.ClusterName, heir Heir) []fsm.CollectorID {
 	var proven, others []fsm.CollectorID
 	for _, c := range table.Clusters[cluster].Collectors {
@@ -33,13 +35,30 @@ func (t *Tracker) Inheritance(table fsm.Table, cluster fsm.ClusterName, heir Hei
 	return slices.Concat(proven, others)
 }
 
+// ReservedID returns the id that an invitation reserves, in the form of a derived id. It depends only on the names, so
+// that a later invitation gets the files that were kept for a revoked one.
+func ReservedID(cluster fsm.ClusterName, site string) fsm.CollectorID {
+	sum := sha256.Sum256([]byte(strings.ToLower(site) + "\x00" + string(cluster)))
+	return fsm.CollectorID(fmt.Sprintf("%.80s-%x", cluster, sum[:6]))
+}
+
+// contested returns the collector that another device of a caller's site has taken over from its invitation. The caller
+// cannot derive that id, and must contend for it as for a derived one, instead of adding a second inbox.
+func contested(table fsm.Table, cluster fsm.ClusterName, caller httpapi.Caller) []fsm.CollectorID {
+	c, _ := table.Clusters[cluster].Collector(ReservedID(cluster, caller.Site))
+	if owner, _ := table.Grant(c.Token); c.Node == caller.Node || !strings.EqualFold(owner.Site, caller.Site) {
+		return nil
+	}
+	return []fsm.CollectorID{c.ID}
+}
+
 // Inherits reports whether a device may take over a collector; see [Tracker.Inheritance].
 func (t *Tracker) Inherits(table fsm.Table, c fsm.Collector, heir Heir) bool {
 	return heir.succeeds(table, c, t.book.ownerOf(table, c))
 }
 
 // succeeds reports whether a collector's owner had the heir's name and can no longer connect. A device that
-// still has a valid token never loses a collector, so a copy of an invitation cannot divert a site's files.
+// may still use its token never loses a collector, so a copy of an invitation cannot divert a site's files.
 func (h Heir) succeeds(table fsm.Table, c fsm.Collector, owner httpapi.SiteRecord) bool {
 	name, _ := requestedName(owner)
 	grant, _ := table.Grant(h.Token)
@@ -48,8 +67,12 @@ func (h Heir) succeeds(table fsm.Table, c fsm.Collector, owner httpapi.SiteRecor
 		return false
 	case !c.External || h.Site == "" || !strings.EqualFold(name, h.Site):
 		return false
-	case h.Token == "" || h.Token == owner.Token || table.IsRevoked(h.Token):
+	case h.Token == "" || table.IsRevoked(h.Token):
 		return false
+	case c.IsReservation():
+		return true
+	case h.Token == owner.Token: // the site has lost its data directory
+		return isSuperseded(table, owner)
 	case c.Token != "" && c.Token != owner.Token && !table.IsRevoked(c.Token): // the record is out of date
 		return false
 	}
@@ -61,16 +84,16 @@ func (b *Book) ownerOf(table fsm.Table, c fsm.Collector) httpapi.SiteRecord {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e := b.entries[c.Node]; e != nil && !e.Removed {
-		return httpapi.SiteRecord{Token: e.Token, TokenName: e.TokenName, TokenExpires: e.TokenExpires, Report: e.Report}
+		return httpapi.SiteRecord{NodeID: c.Node, Token: e.Token, TokenName: e.TokenName, TokenExpires: e.TokenExpires, Report: e.Report}
 	}
 	grant, _ := table.Grant(c.Token)
-	return httpapi.SiteRecord{Token: c.Token, TokenName: grant.NameOf(c.Node)}
+	return httpapi.SiteRecord{NodeID: c.Node, Token: c.Token, TokenName: grant.NameOf(c.Node)}
 }
 
-// isLockedOut reports whether the token of a site's last contact is revoked or has expired.
+// isLockedOut reports whether the token of a site's last contact is revoked, has expired or belongs to another node.
 func isLockedOut(table fsm.Table, r httpapi.SiteRecord, now time.Time) bool {
 	hasExpired := !r.TokenExpires.IsZero() && now.After(r.TokenExpires)
-	return table.IsRevoked(r.Token) || hasExpired
+	return table.IsRevoked(r.Token) || hasExpired || isSuperseded(table, r)
 }
 
 // nameDevices returns the entries to list, and their names. A device that is locked out loses its name to the

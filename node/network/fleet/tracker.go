@@ -126,7 +126,8 @@ func (t *Tracker) unrecordedReceivers(table fsm.Table) map[string]Receiver {
 	absent := t.cfg.Absent()
 	for _, cluster := range table.Clusters {
 		for _, c := range cluster.Collectors {
-			if !c.External || t.book.Has(c.Node) || !keyring.IsClient(c.Node) {
+			isOfSite := c.External && keyring.IsClient(c.Node) && !c.IsReservation()
+			if !isOfSite || t.book.Has(c.Node) {
 				continue
 			}
 			r := Receiver{Token: c.Token}

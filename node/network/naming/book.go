@@ -187,12 +187,14 @@ func (b *Book) RecordedCollector(id string) string {
 	return cmp.Or(httpapi.CollectorName(listed.Cluster, b.nodes.get(listed.Node)), httpapi.CollectorName(former.Cluster, former.NodeName))
 }
 
-// Former returns a member's record of a collector that has left the table. Otherwise it returns the zero value.
+// Former returns the record of a collector that has left the table. A site returns only those of reservations. Otherwise
+// the result is the zero value.
 func (b *Book) Former(id fsm.CollectorID) FormerCollector {
-	if b.roster.Load() == nil {
+	former := b.FormerCollectors()[string(id)]
+	if b.roster.Load() == nil && !former.IsReservation {
 		return FormerCollector{}
 	}
-	return b.former.Get(string(id))
+	return former
 }
 
 // FormerCollectors returns the records of all collectors that have left the table, by id. The caller must not modify them.
@@ -241,9 +243,22 @@ func (b *Book) present(sites []httpapi.Site) map[string]string {
 		names[s.NodeID] = s.Name
 	}
 	if r := b.roster.Load(); r != nil {
+		b.addInvited(names)
 		maps.Copy(names, r.Members())
 	}
 	return names
+}
+
+// addInvited names the nodes of reservations after their sites.
+func (b *Book) addInvited(names map[string]string) {
+	table, _ := b.cfg.Table()
+	for _, cluster := range table.Clusters {
+		for _, c := range cluster.Collectors {
+			if grant, found := table.Grant(fsm.InvitationOf(c.Node)); found {
+				names[c.Node] = grant.Site
+			}
+		}
+	}
 }
 
 func (b *Book) collectors(table fsm.Table, sites []httpapi.Site, queued map[string]string) httpapi.CollectorNames {

@@ -23,6 +23,8 @@ type FormerCollector struct {
 	Token    string `json:"token,omitempty"` // id of the token that registered it; only raft members know it
 	LeftMS   int64  `json:"left_ms"`
 	IsWorker bool   `json:"worker,omitempty"` // its node was a worker of the command work
+	// IsReservation is set if an invited site never opened the inbox. Every node then knows Token.
+	IsReservation bool `json:"reservation,omitempty"`
 }
 
 // formerCollectors has the records by collector id.
@@ -53,11 +55,12 @@ func (f formerCollectors) update(previous, table fsm.Table, listNames func() map
 			grant, _ := previous.Grant(c.Token)
 			if name := cmp.Or(names[c.Node], grant.NameOf(c.Node)); name != "" && name != c.Node {
 				all[string(c.ID)] = FormerCollector{
-					Cluster:  string(c.Cluster),
-					NodeName: name,
-					Token:    c.Token,
-					LeftMS:   now,
-					IsWorker: isWorkerName(name, c.Node),
+					Cluster:       string(c.Cluster),
+					NodeName:      name,
+					Token:         c.Token,
+					LeftMS:        now,
+					IsWorker:      isWorkerName(name, c.Node),
+					IsReservation: c.IsReservation(),
 				}
 			}
 		}

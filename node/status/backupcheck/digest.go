@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -64,8 +65,12 @@ func digestsOf(view fsm.View) map[string]string {
 	for _, t := range view.Tokens {
 		tokens = append(tokens, t.ID)
 	}
+	grants := slices.Clone(view.Table.Grants)
+	for i := range grants {
+		grants[i].Device = fsm.Device{} // the members record it again after a restore
+	}
 	return map[string]string{
-		kindSites:       digest(view.Table.Grants),
+		kindSites:       digest(grants),
 		kindTokens:      digest(tokens),
 		kindRevocations: digest(view.Table.Revoked),
 		kindClusters:    digest(clusters),

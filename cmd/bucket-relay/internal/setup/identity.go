@@ -443,5 +443,20 @@ func (p Plan) HasUsedInvitation() bool {
 	return stored == token && exists(filepath.Join(dataDir, datadir.PreviousDir))
 }
 
+// KeepsToken reports whether the machine already has the plan's token, and does not ask for a new identity.
+func (p Plan) KeepsToken() bool {
+	files, err := p.files()
+	return err == nil && !p.NewIdentity && !slices.ContainsFunc(files, func(f file) bool { return f.isSecret })
+}
+
+// KeptNodeID returns the node id that the machine has and keeps, or "".
+func (p Plan) KeptNodeID() string {
+	n := p.findPrevious()
+	if p.planReset(n).Dir != "" {
+		return ""
+	}
+	return n.id.NodeID
+}
+
 // isOtherName reports whether a name is known, and is not the planned one.
 func (p Plan) isOtherName(name string) bool { return name != "" && !strings.EqualFold(name, p.Name) }

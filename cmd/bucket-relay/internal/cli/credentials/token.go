@@ -17,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/tunnel"
+	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
@@ -57,16 +58,16 @@ func FindIn(dirs ...string) (httpapi.Access, error) {
 // ForCollectors is like Find, for sending files. The command does not show its token to a
 // collector on a client node, because that node could then impersonate the token's holder. It
 // presents a certificate instead, which a member issues for the token.
-// It uses siteToken if it finds no other token. If alwaysTunnel is set, all connections pass through a gateway.
+// It uses the token of the local site if it finds no other token. If alwaysTunnel is set, all connections pass through a gateway.
 func ForCollectors(
-	ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster, siteToken string, alwaysTunnel bool,
+	ctx context.Context, member *httpapi.Client, proxy dial.Route, cluster string, site config.Security, alwaysTunnel bool,
 ) (httpapi.Access, error) {
 	text, identity, err := findIdentity(dataDirs())
 	if err != nil {
 		return httpapi.Access{}, err
 	}
-	if text == "" && siteToken != "" {
-		text = siteToken
+	if text == "" && site.Token != "" {
+		text = string(site.Token)
 		identity, _, err = keyring.FromToken(text)
 		if err != nil {
 			return httpapi.Access{}, err
@@ -88,7 +89,10 @@ func ForCollectors(
 	} else if text == "" {
 		return httpapi.Access{Route: route}, nil
 	}
-	certErr := obtainCertificate(ctx, via, member, toMembers, text, identity)
+	certErr := obtainCertificate(ctx, via, member, toMembers, text, cmp.Or(os.Getenv(TokenVar), site.TokenFile), identity)
+	if errors.Is(certErr, httpapi.ErrForbidden) { // no inbox would accept the token
+		return httpapi.Access{}, fmt.Errorf("%w\nOn the site's own machine, use its network.token_file, and not a copy; if that file has changed, restart the node", certErr)
+	}
 	revoked := func(token string) bool {
 		table, _ := member.Clusters(ctx, 0, 0) // an unreachable member must not prevent sending
 		return slices.Contains(table.Revoked, token)
@@ -99,13 +103,18 @@ func ForCollectors(
 }
 
 // obtainCertificate asks a member for a certificate for a token, and gives the certificate to the token's identity.
+// tokenFile shows a member that the command runs on the machine of a site.
 func obtainCertificate(
-	ctx context.Context, via gateways, node *httpapi.Client, a httpapi.Access, token string, identity *keyring.Identity,
+	ctx context.Context, via gateways, node *httpapi.Client, a httpapi.Access, token, tokenFile string, identity *keyring.Identity,
 ) error {
 	key := keyring.NewClientKey()
 	var issued keyring.Credentials
 	err := via.certify(ctx, node, a, func(ctx context.Context, member *httpapi.Client) error {
-		return member.Certificate(ctx, key.Public(), &issued)
+		err := member.Certify(ctx, httpapi.CertificateRequest{Key: key.Public(), Fingerprint: access.Fingerprint(tokenFile)}, &issued)
+		if errors.Is(err, httpapi.ErrBadBody) { // from a member of version 0.12.0
+			return member.Certificate(ctx, key.Public(), &issued)
+		}
+		return err
 	})
 	if err != nil {
 		return err

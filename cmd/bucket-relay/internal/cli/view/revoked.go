@@ -26,7 +26,10 @@ func PrintFateOfFiles(c *cli.Call, w io.Writer, s httpapi.RevokedSite, waiting W
 		}
 		fmt.Fprintf(w, "  %s: %s%s\n", httpapi.ShortName(httpapi.CollectorName(inbox.Cluster, s.Name)), waiting.describe(inbox.Collector), fate)
 	}
-	if len(s.Inboxes) == 0 {
+	for _, cluster := range s.Reserved {
+		fmt.Fprintf(w, "  %s: never opened; its queue passes to a new invitation, and is otherwise released\n", httpapi.ShortName(httpapi.CollectorName(cluster, s.Name)))
+	}
+	if len(s.Inboxes)+len(s.Reserved) == 0 {
 		fmt.Fprintf(w, "  %s has no inbox, so no new files wait for it; %s lists any files for a former inbox\n",
 			s.Name, c.Suggest("queue", "ls"))
 	}

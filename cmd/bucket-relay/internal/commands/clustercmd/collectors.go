@@ -129,6 +129,8 @@ func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Member
 		for _, m := range collectors {
 			state := string(m.State)
 			switch {
+			case m.IsReservation():
+				state = "invited"
 			case !m.AbsentSince.IsZero():
 				state += ", absent for " + console.Age(time.Since(m.AbsentSince))
 			case !m.Alive:

@@ -107,7 +107,7 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 	if err != nil {
 		return err
 	}
-	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, string(local.Security.Token), o.alwaysTunnel)
+	access, err := credentials.ForCollectors(ctx, c.Node, route, o.to, local.Security, o.alwaysTunnel)
 	if errors.Is(err, credentials.ErrNoGateway) {
 		return cli.Usage(err)
 	}

@@ -37,6 +37,9 @@ CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
 override. The invitation also carries --subdirectories. To change a site's
 clusters or options later, use 'bucket-relay sites set'.
 
+The invitation admits one machine. In a cluster of mode all, senders queue files
+for the site from now on, until it joins or you revoke the invitation.
+
 ` + cli.SendOptionsHelp + `
 ` + cli.InboxOptionsHelp + `
 
@@ -171,6 +174,7 @@ func (o *inviteFlags) run(ctx context.Context, c *cli.Call) error {
 		Scopes:         o.spools.scopes(),
 		Valid:          valid.String(),
 		Site:           inv.Name,
+		Reserve:        true,
 		Renew:          !c.Cmd.Flags().Changed("expires"),
 		Options:        inv.Options,
 		SendOptions:    sendOptions.Edited(nil),
@@ -244,6 +248,10 @@ func inviteSite(ctx context.Context, c *cli.Call, inv setup.Invitation, members 
 	chooseSiteServers(c, &inv, members)
 	noteUsedName(ctx, c, inv.Name)
 	token, err := c.Node.NewToken(ctx, req)
+	if errors.Is(err, httpapi.ErrBadBody) { // from a member of version 0.12.0
+		req.Reserve = false
+		token, err = c.Node.NewToken(ctx, req)
+	}
 	if err != nil {
 		return err
 	}
@@ -301,6 +309,9 @@ func describeInvitation(c *cli.Call, inv setup.Invitation, req httpapi.TokenRequ
 		rights = append(rights, "receive from the cluster "+strings.Join(append([]string{cluster}, inv.Options[cluster]...), ","))
 	}
 	fmt.Fprintf(c.Stderr, "The invitation lets the machine %s %s, through %s.\n", inv.Name, cmp.Or(strings.Join(rights, " and "), "connect"), strings.Join(inv.Servers, " and "))
+	if len(token.Reserved) > 0 {
+		fmt.Fprintf(c.Stderr, "From now on, the files of %s wait for %s until it joins.\n", strings.Join(token.Reserved, " and "), inv.Name)
+	}
 	fmt.Fprintf(c.Details(), "note: the site's token has the scopes %s\n", strings.Join(token.Scopes, " "))
 	if token.Renews {
 		fmt.Fprintln(c.Details(), "note: the token renews itself")

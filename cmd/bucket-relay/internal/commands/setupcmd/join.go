@@ -42,7 +42,7 @@ it uses a directory outside --dir that only the invitation names.
 Nothing is changed if no server can be verified, or if a file exists with other
 content. A configuration that has only comments, as the package installs it, is
 kept below the new settings. Running the command twice does no harm. --dry-run
-verifies the servers too, and the invitation stays usable.
+verifies the servers too. The first start uses up a site's invitation.
 
 If the machine has a node with another name, as a copy of a disk does, --force
 gives the node, its outboxes and its inboxes new identities at the next start.

@@ -388,7 +388,11 @@ func (m *machine) verifyServers(ctx context.Context, c *cli.Call, p setup.Plan, 
 	for _, failure := range failures {
 		fmt.Fprintf(c.Stderr, "warning: %s; the node will use the other servers and keep trying this one\n", failure)
 	}
-	table, _ := launch.ReadTable(ctx, access, servers[slices.Index(errs, nil)]) // an error only makes the output less specific
+	working := servers[slices.Index(errs, nil)]
+	if err := launch.CheckUnused(ctx, access, working, p); err != nil {
+		return nil, fmt.Errorf("the network rejects the invitation; nothing was changed\n  %s", verifyFailure(err))
+	}
+	table, _ := launch.ReadTable(ctx, access, working) // an error only makes the output less specific
 	m.clusters = table.Clusters
 	return servers, nil
 }

@@ -34,7 +34,10 @@ The site keeps its name, its rights and its inboxes. The files for it wait in
 the outboxes of their senders, except that the other inboxes of a cluster of
 mode one or key take them over. A revocation cannot be undone. To put the site
 back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
-'bucket-relay sites rm SITE'.`,
+'bucket-relay sites rm SITE'.
+
+If the site has not joined yet, senders release its queues. They keep a file
+that no other inbox of the cluster gets, and 'bucket-relay queue ls' shows it.`,
 		Example: `  sudo bucket-relay sites revoke '*' --dry-run
   sudo bucket-relay sites revoke a`,
 		Args:              cobra.MinimumNArgs(1),

@@ -102,3 +102,21 @@ func ReadTable(ctx context.Context, access httpapi.Access, server string) (httpa
 	defer client.Close()
 	return client.Clusters(ctx, 0, 0)
 }
+
+// CheckUnused returns an error if another machine has used a site's invitation. It ignores all other failures, because
+// the members decide again when the node starts.
+func CheckUnused(ctx context.Context, access httpapi.Access, server string, p setup.Plan) error {
+	if p.IsMember() || p.KeepsToken() {
+		return nil
+	}
+	client, err := httpapi.NewClientWith(access, server)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	err = client.Certify(ctx, httpapi.CertificateRequest{Key: []byte{}, DryRun: true, Node: p.KeptNodeID()}, nil)
+	if errors.Is(err, httpapi.ErrForbidden) {
+		return err
+	}
+	return nil
+}
