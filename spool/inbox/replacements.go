@@ -162,6 +162,17 @@ func (r *replacements) unlinkLocked(link string) {
 	r.isUnsynced = true
 }
 
+// release durably ends the watches at the paths of some updates, before the inbox itself renames the files there. If an
+// update then failed, its free path would look like the work of a consumer.
+func (r *replacements) release(updates []*staging) error {
+	r.mu.Lock()
+	for _, s := range updates {
+		r.setLocked(s.row.publishedAs, nil)
+	}
+	r.mu.Unlock()
+	return r.sync()
+}
+
 // sync makes the changed links durable.
 func (r *replacements) sync() error {
 	r.mu.Lock()

@@ -3,17 +3,19 @@ package inbox
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // withReplacement runs a test in simulated time, with an inbox in which "a=new" has just replaced "a=old".
 func withReplacement(t *testing.T, test func(t *testing.T, in *Inbox, dir string), change ...func(*Config)) {
 	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
+		dir := disktest.MemDir(t)
 		in := mustInbox(t, dir, change...)
 		north.mustSend(t, in, 1, "old")
 		north.mustSend(t, in, 2, "new")
@@ -94,4 +96,26 @@ func TestVersionThatHasSetAFileAsideArrivesAgain(t *testing.T) {
 		mustRemove(t, dir, "a")
 		wantAfterCheck(t, in, "the files", "a=new a~2=old")
 	})
+}
+
+func TestFileThatIsSetAsideIsNotRepeated(t *testing.T) {
+	t.Parallel()
+	fd := disktest.New(t)
+	withReplacement(t, func(t *testing.T, in *Inbox, _ string) {
+		s, err := in.Begin(south.arrival(1, ""))
+		wantErr(t, "begin", err, nil)
+		var renames int
+		fd.FailWhen(func(op disktest.Op) error {
+			if op.Kind == "rename" {
+				renames++
+			}
+			if op.Kind == "rename" && renames == 3 { // after the attempt, and the rename of the other file
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		_, err = s.Publish()
+		wantErr(t, "publish", err, spool.ErrFull)
+		wantAfterCheck(t, in, "the files", "a~2=new")
+	}, asTree, func(c *Config) { c.OpenDir = fd.Open })
 }

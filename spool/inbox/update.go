@@ -290,6 +290,9 @@ func (n *renamer) moveAside(updates []*staging, rows ledgerWrite) error {
 	if err := n.in.publisher.write(rows); err != nil {
 		return err
 	}
+	if err := n.in.replacements.release(updates); err != nil {
+		return err
+	}
 	root := n.in.dirs.root
 	for _, s := range updates {
 		switch err := root.Put(root, s.row.publishedAs, s.row.beside, false); {
