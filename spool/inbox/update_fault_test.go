@@ -158,6 +158,20 @@ func sweepUpdates(t *testing.T, change func(*Config, *disktest.Disk)) {
 	}
 }
 
+// The simulated disk keeps the renames of a directory in order, but FAT does not.
+func TestFileIsDurablySetAsideBeforeTheUpdateTakesItsName(t *testing.T) {
+	t.Parallel()
+	dir, fd := disktest.MemDir(t), disktest.New(t)
+	mustWrite(t, dir+"/a", "mine")
+	north.mustSend(t, mustInbox(t, dir, func(c *Config) { c.OpenDir = fd.Open }), 1, "new")
+	ops := fd.Ops()
+	ops = ops[slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Kind == "rename" && op.Name == "a" })+1:]
+	between := ops[:slices.IndexFunc(ops, func(op disktest.Op) bool { return op.Kind == "rename" })]
+	if !slices.ContainsFunc(between, func(op disktest.Op) bool { return op.Kind == "dirsync" && op.Dir == dir }) {
+		t.Errorf("the inbox is not synced between the two renames: %v", between)
+	}
+}
+
 // sweptFault is a fault that a sweep injects at each step.
 type sweptFault struct {
 	name     string
