@@ -30,8 +30,7 @@ const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as 
   worker     like processed, and senders move waiting files from a slow or
              stopped worker to the others; creates a new cluster in the mode one
   by-sender  each sender has a directory, as in shop-3/sales.csv
-  replace    a new file overwrites any file of the same name; by default, only
-             a copied file replaces its own unchanged earlier version
+  replace    a new file overwrites any file of its name, even another sender's
   results    keep one complete, current run of each job; includes subdirectories`
 
 // SendOptionsHelp explains the options of --send that the centre can choose.
