@@ -195,3 +195,35 @@ func TestRecordWithoutItsQueuesSendsTheUndeliveredFiles(t *testing.T) {
 		r.want(first, "queued=2")
 	})
 }
+
+func TestPowerCutDoesNotEmptyADeliveredOriginal(t *testing.T) {
+	for _, count := range []int{1, minSyncAll} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) {
+			run(t, func(r *rig) {
+				source := disktest.New(r.t)
+				r.openSource = source.Open
+				dir, err := source.Open(r.src)
+				r.must(err)
+				var files []string
+				for i := range count {
+					f, err := dir.Create(fmt.Sprint(i), 0o640)
+					r.must(err)
+					_, err = f.Write([]byte("report"))
+					r.must(errors.Join(err, f.Close()))
+					files = append(files, fmt.Sprint(i, "=report"))
+				}
+				r.must(errors.Join(dir.Sync(), dir.Close()))
+				source.Reset()
+				r.start()
+				r.want(first, files...)
+				if ops := source.Ops(); len(ops) != 1 {
+					r.t.Errorf("want one sync for the batch, got %v", ops)
+				}
+				r.stop()
+				source.Restore(nil, r.src)
+				r.start()
+				r.want(first)
+			})
+		})
+	}
+}

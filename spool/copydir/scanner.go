@@ -52,6 +52,7 @@ func (s *scanner) discover(ctx context.Context) (more bool, err error) {
 			return false, err
 		}
 	}
+	s.dir.syncOriginals(ready) // after admit, which must read a changing file at once
 	if err := s.ledger.Commit(); err != nil {
 		return false, err
 	}
