@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 const (
@@ -88,7 +90,7 @@ func Open(cfg Config) (*Log, error) {
 		return nil, err
 	}
 	files.onRemoval = cfg.OnRemoval
-	boot := bootID()
+	boot := disk.BootID()
 	if cfg.bootID != nil {
 		boot = cfg.bootID()
 	}

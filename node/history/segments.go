@@ -367,12 +367,6 @@ const (
 	droppedFlag = runningPrefix + "dropped"
 )
 
-// bootID returns a text that changes when the machine restarts, or "" if the system has none.
-func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
-}
-
 func (s *segments) createFlag(name string) error {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return err

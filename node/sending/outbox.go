@@ -81,6 +81,8 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	copies := copydir.NewCopies()
 	if c.Copy != "" {
 		settings.Observer = copies
+	} else { // a copier syncs its copies before it queues them
+		settings.BootID = disk.BootID()
 	}
 	ob, err := outbox.Open(ctx, settings)
 	if err != nil {

@@ -25,6 +25,9 @@ type Config struct {
 	// RouteOld chooses the queues for the files of format version 1, which Open converts. A file without a queue stays in
 	// place, and Stats counts it with its reason; see [Outbox.CanConvert]. If RouteOld is nil, all such files stay.
 	RouteOld OldRoute
+	// BootID is the result of [disk.BootID]. If the outbox was open when an earlier boot ended, [File.Verify] rejects the
+	// files that may have lost content. "" disables the search for them.
+	BootID string
 	// Observer may be nil. Otherwise Open reads all queues, to report the files of earlier runs to it.
 	Observer Observer
 	// Logger receives log records. If it is nil, they are discarded.

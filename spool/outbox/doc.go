@@ -34,6 +34,7 @@
 //	    claimed/, old/                    claims of format version 1 that no rule routes; see convert.go
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
 //	    conflicts                         the versions that an inbox has not stored; see conflicts.go
+//	    running-<boot id>, suspects       a flag file, and the files that a power cut may have damaged; see powercut.go
 //	    in-network                        a flag file; belongs to package node
 //	    node-name                         the node that last opened the outbox; belongs to package node
 //	    origins                           when moved files were first claimed; see age.go

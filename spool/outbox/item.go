@@ -321,14 +321,25 @@ func (it Item) Taken() time.Time { return cmp.Or(it.retried, it.Since) }
 
 // CorruptError is ErrCorrupt with the digests of the file.
 type CorruptError struct {
-	Recorded, Found spool.Digest
+	Recorded, Found spool.Digest // Recorded is zero if IsSuspicion reports true
 
 	mtime time.Time // of the file when it had the digest Found
 }
 
-// Error states both digests.
+// IsSuspicion reports whether the file had no digest yet, and may have lost content in a power cut.
+func (e *CorruptError) IsSuspicion() bool { return e.Recorded == spool.Digest{} }
+
+// Error states both digests, or the suspicion.
 func (e *CorruptError) Error() string {
+	if e.IsSuspicion() {
+		return "the file may be empty or incomplete, because the machine crashed or lost power soon after it was written"
+	}
 	return fmt.Sprintf("%v: its SHA-256 was %s and is now %s", ErrCorrupt, e.Recorded, e.Found)
+}
+
+// isAccepted reports whether an operator has touched the damaged content. A suspect has no known content, so any write counts.
+func (e *CorruptError) isAccepted(sum spool.Digest, mtime time.Time) bool {
+	return (sum == e.Found || e.IsSuspicion()) && !mtime.Equal(e.mtime)
 }
 
 // Unwrap returns ErrCorrupt.
@@ -406,7 +417,7 @@ func (q *Queue) Recheck(ctx context.Context, it Item, damage *CorruptError) (Ite
 	switch {
 	case err != nil:
 		return it, err
-	case sum == recorded.sum, damage != nil && sum == damage.Found && !st.MTime.Equal(damage.mtime):
+	case sum == recorded.sum, damage != nil && damage.isAccepted(sum, st.MTime):
 		current.rechecked = &sum
 		return current, nil
 	case damage != nil:
@@ -423,6 +434,10 @@ func (q *Queue) recordOf(it Item) (*digestRecord, error) {
 	}
 	if it.rechecked != nil && (r == nil || !r.isReceipt) {
 		return &digestRecord{sum: *it.rechecked}, nil
+	}
+	hasReceipt := r != nil && r.isReceipt
+	if !hasReceipt && q.o.boot.suspects[suspectOf(it.stat)] {
+		return &digestRecord{}, nil // no content has this digest
 	}
 	return r, nil
 }

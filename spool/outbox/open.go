@@ -74,6 +74,7 @@ func (o *Outbox) open(ctx context.Context) error {
 	err = runSteps(ctx,
 		func() error { return o.convert(ctx) },
 		func() error { return o.queues.load(&o.foreign) }, // the queues are durable from here on
+		func() error { return o.boot.run(ctx) },
 		o.claims.restoreCopies,
 		o.loadRetainedBounds,
 		func() error { return o.claims.done.recover(ctx) }, // needs the restored claims
@@ -120,6 +121,7 @@ func (o *Outbox) createParts() {
 	deadDirs := &queueSet{parent: o.dirs.dead, kind: deadLetters, newQueue: maker, byName: map[string]*Queue{}}
 	o.bodies = &bodyStore{dir: o.dirs.shared}
 	o.digests = &digestStore{relay: relay, shared: o.dirs.shared.Dir, ids: ids}
+	o.boot = bootCheck{cfg: &o.cfg, root: o.dirs.root, relay: relay, queues: o.queues, digests: o.digests}
 	o.positions = &positionStore{ids: ids, relay: relay, log: o.log, place: o.String()}
 	o.firstIDs = &firstIDStore{relay: relay, positions: o.positions}
 	o.jobs = newRecordDir(relay, jobsName)

@@ -38,6 +38,7 @@ type Outbox struct {
 	sealing  sealing
 	turnover turnover
 	barriers barriers
+	boot     bootCheck
 	syncAll  fileSystemSync
 	urgent   atomic.Pointer[func(name string) bool] // nil if no name is urgent
 
@@ -202,6 +203,7 @@ func (o *Outbox) release() error {
 			errs = append(errs, q.close())
 		}
 	}
+	o.boot.close()
 	if o.archive != nil {
 		errs = append(errs, o.archive.dir.Close())
 	}

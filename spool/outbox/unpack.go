@@ -117,7 +117,7 @@ func (u *unpacker) putBackIntact(q *Queue, it Item) error {
 	var why Reason
 	switch err := q.verify(it); {
 	case errors.Is(err, ErrCorrupt):
-		why = Reason{Code: CodeCorrupt, Reason: ErrCorrupt.Error()}
+		why = Reason{Code: CodeCorrupt, Reason: err.Error()}
 	case errors.Is(err, ErrDiffers):
 		why = Reason{Code: CodeDiffers, Reason: ErrDiffers.Error(), InDoubt: true}
 	default:

@@ -155,8 +155,8 @@ func (d diagnosis) blocked(first *file) spool.Condition {
 		c = spool.Stuck(spool.CodeBlocked, message.Format("%s rejects it: %s", d.collector(), first.reason), "remove the cause at the inbox, and the file is retried")
 	}
 	if first.code == outbox.CodeCorrupt {
-		c = spool.Stuck(spool.CodeBlocked, first.reason, fmt.Sprintf("check the disk, then restore the content of %s and the file is sent in its position "+
-			"(to send the file unchanged, run touch on it)", first.item.Path()))
+		c = spool.Stuck(spool.CodeBlocked, first.reason,
+			restoreRemedy(first.item.Path(), first.damage)+" and the file is sent in its position (to send the file unchanged, run touch on it)")
 	}
 	if first.code == outbox.CodeDiffers {
 		c = spool.Stuck(spool.CodeBlocked, first.reason, fmt.Sprintf("restore the delivered content of %s and the file is sent in its position", first.item.Path()))
@@ -239,7 +239,7 @@ func (q *queue) skip(ctx context.Context, skipped Skipped) error {
 		f.reason += "; last error: " + skipped.Reason
 	}
 	if f.damage != nil {
-		f.reason += "; " + corruptDeadLetterRemedy(f.item)
+		f.reason += "; " + corruptDeadLetterRemedy(f.item, f.damage)
 	}
 	mayHaveArrived := f.item.FromEarlierRun && !f.blocks
 	f.duplicate = f.duplicate || mayHaveArrived

@@ -203,7 +203,7 @@ func (t *triage) unreadable(f *file, err error) {
 		t.dead = append(t.dead, f)
 	case corrupt:
 		f.code = outbox.CodeCorrupt
-		f.reason = damage.Error() + "; " + corruptDeadLetterRemedy(f.item)
+		f.reason = damage.Error() + "; " + corruptDeadLetterRemedy(f.item, damage)
 		t.dead = append(t.dead, f)
 	case disk.IsOwn(err):
 		f.code = codeUnreadable
@@ -222,8 +222,16 @@ func (t *triage) unreadable(f *file, err error) {
 	}
 }
 
-func corruptDeadLetterRemedy(it outbox.Item) string {
-	return "check the disk, then restore the content of " + it.DeadPath() + " and retry it (to send the file unchanged, run touch on it before the retry)"
+func corruptDeadLetterRemedy(it outbox.Item, damage *outbox.CorruptError) string {
+	return restoreRemedy(it.DeadPath(), damage) + " and retry it (to send the file unchanged, run touch on it before the retry)"
+}
+
+// restoreRemedy begins the remedy for a corrupt file. damage may be nil.
+func restoreRemedy(path string, damage *outbox.CorruptError) string {
+	if damage != nil && damage.IsSuspicion() {
+		return "restore the content of " + path
+	}
+	return "check the disk, then restore the content of " + path
 }
 
 // delay retries a file after its own backoff, or after the collector's retryAfter if that is longer.
