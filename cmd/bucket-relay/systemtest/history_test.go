@@ -17,7 +17,8 @@ func (n *node) awaitHistory(lines ...string) (errText string) {
 	pollCommand(n.w.t, "the history on "+n.name, func() (bool, string) {
 		code, out, err := n.runCommand("history")
 		errText = err
-		return code == 0 && want.MatchString(out), out + err
+		isComplete := !strings.Contains(err, "may be incomplete") && !strings.Contains(err, "only this node")
+		return (code == 0) == isComplete && want.MatchString(out), out + err
 	})
 	return errText
 }

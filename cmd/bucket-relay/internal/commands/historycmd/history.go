@@ -40,8 +40,8 @@ time is when the sender learned it. Only the sender records the outcome, so
 The settings history_size and history_keep limit each node's history. The
 command names on standard error each node whose history does not cover the
 period or that did not respond, and each period that a power cut or a failed
-disk may have left incomplete. With --strict, the exit code is then 1.
-A node that has left the network gets a note, and does not fail --strict.
+disk may have left incomplete. The exit code is then 1.
+A node that has left the network gets only a note.
 
 Members record all deliveries to and from members. A delivery to a site from
 any other sender is listed only if that site is queried. If more than 10 sites
@@ -85,7 +85,7 @@ func NewHistory() *cobra.Command {
 	cmd.Flags().BoolVar(&o.allSites, "all-sites", false, "query all sites that collect, however many there are")
 	cmd.Flags().BoolVar(&o.asCSV, "csv", false, "print the output as CSV")
 	cmd.Flags().BoolVar(&o.asExcel, "excel", false, "print the output as CSV that Excel opens with non-ASCII names intact")
-	cmd.Flags().BoolVar(&o.strict, "strict", false, "exit with code 1 if the list may be incomplete")
+	cmd.Flags().BoolVar(&o.strict, "strict", true, "exit with code 1 if the list may be incomplete; --strict=false turns that off")
 	cli.CompleteFlag(cmd, "cluster", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.CompleteFlag(cmd, "to", cli.CompleteFromNode(lookup.CompleteSites))
 	cli.NoCompletion(cmd, "match")
