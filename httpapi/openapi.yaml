@@ -3532,6 +3532,7 @@ components:
         reason: { type: string, description: 'explains the outcome if the status of the outbox does not' }
         account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
+        lacking: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'Has those of the entries in `left_out` that the relay has left out by its own guess, each with a remedy. It is set when the other files have arrived. It does not change the outcome, but the command wait fails for it.' }
         verification: { $ref: '#/components/schemas/Verification' }
         processing: { $ref: '#/components/schemas/WaitedProcessing' }
         unasked: { type: array, items: { $ref: '#/components/schemas/UnaskedInbox' }, description: 'Has the inboxes that could not be asked whether they have lost files. They do not change the outcome.' }

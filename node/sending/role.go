@@ -184,6 +184,17 @@ func (d *drain) state() drainState {
 	return s
 }
 
+// guessed is [intake.Checkpoint.Guessed] for the directory in which the producer puts its files.
+func (d *drain) guessed() map[intake.Reason]intake.Count {
+	if d.copied == nil {
+		return d.found.Guessed()
+	}
+	if found := d.copied.State().Found; found != nil {
+		return found.Guessed()
+	}
+	return nil
+}
+
 // skipFailed stops waiting for the entries that cannot be sent.
 func (d *drain) skipFailed() {
 	if d.queued == nil {

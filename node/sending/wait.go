@@ -229,6 +229,7 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	isRechecked := check.advance(d.state())
 	out.Unasked = check.unasked(w.render)
 	drained := d.state()
+	guessed := d.guessed()
 	s := w.o.statusOf(v)
 	out.Name = s.Name
 	out.Account = s.Account.Account
@@ -240,6 +241,9 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 		out.LeftOut = s.Account.appendPendingLoss(out.LeftOut)
 	}
 	out.LeftOut = d.keepLeftOut(out.LeftOut)
+	if drained.isPassed {
+		out.Lacking = w.lacking(v.role, guessed, out.LeftOut)
+	}
 	switch {
 	case drained.lost > 0:
 		out.Outcome = httpapi.WaitFailed

@@ -39,6 +39,8 @@ type CheckpointState struct {
 	Lost int
 	// Barrier is set when the checkpoint is reached, and follows the copies from then on.
 	Barrier *outbox.Barrier
+	// Found is set together with Barrier, and knows the entries that are left out.
+	Found *intake.Checkpoint
 }
 
 // State never waits for a disk.
@@ -196,6 +198,7 @@ func (c *checkpoints) advance(l *ledger.Ledger) {
 		next.IsScanned = isScanned
 		if p.isCopied && next.Barrier == nil && !p.awaitsWithheld(l.AllWithheld(), c.isMarker) {
 			next.Barrier = c.outbox.NewBarrier()
+			next.Found = p.found
 		}
 		if next != p.state {
 			c.beforeChange()

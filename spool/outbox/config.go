@@ -51,6 +51,7 @@ var defaultLimits = Limits{Names: 32768, Items: 4096, Chunk: 1024, Read: 256 << 
 
 func (c Config) withDefaults() Config {
 	c.Config = c.Defaults()
+	c.ArchiveDir = c.Archive
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -141,5 +141,5 @@ func (o *Outbox) UnfinishedHidden(ctx context.Context, quiet time.Duration) ([]s
 		return nil, err
 	}
 	defer o.calls.leave()
-	return o.finder.UnfinishedHidden(ctx, quiet, o.cfg.Archive)
+	return o.finder.UnfinishedHidden(ctx, quiet)
 }

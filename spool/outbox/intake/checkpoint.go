@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"maps"
 	"slices"
 	"sync"
 )
@@ -15,6 +16,7 @@ type Checkpoint struct {
 	// set.mu guards the remaining fields.
 	phase       checkpointPhase
 	names       map[string]bool // the awaited entries; true if the current pass has listed the entry
+	guessed     map[Reason]Count
 	isScanned   bool
 	repeats     int
 	needsRepeat bool // an entry has vanished, or did not fit into names
@@ -53,6 +55,14 @@ func (c *Checkpoint) State() (isScanned, isReached bool) {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
 	return c.isScanned, c.isIdleLocked()
+}
+
+// Guessed counts the entries that are left out only by a guess of the relay, such as hidden files. It omits the entries
+// that a pattern leaves out, system entries and drafts. The result is complete when the checkpoint is reached.
+func (c *Checkpoint) Guessed() map[Reason]Count {
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
+	return maps.Clone(c.guessed)
 }
 
 // Awaits reports whether the checkpoint waits for an entry.
@@ -124,7 +134,10 @@ func (s *checkpoints) update(change func(*Checkpoint)) {
 
 func (s *checkpoints) beginPass() {
 	s.update(func(c *Checkpoint) {
-		c.phase = max(c.phase, collecting)
+		if c.phase == awaitingPass {
+			c.phase = collecting
+			c.guessed = map[Reason]Count{}
+		}
 		for name := range c.names {
 			c.names[name] = false
 		}
@@ -161,6 +174,16 @@ func (s *checkpoints) endPass() {
 // markDone records that an entry is taken or left out.
 func (s *checkpoints) markDone(name string) {
 	s.update(func(c *Checkpoint) { delete(c.names, name) })
+}
+
+// markGuessed is markDone for an entry that a guess leaves out.
+func (s *checkpoints) markGuessed(name string, why Reason) {
+	s.update(func(c *Checkpoint) {
+		if _, isAwaited := c.names[name]; isAwaited {
+			c.guessed[why] = c.guessed[why].Plus(Count{N: 1, Sample: name})
+			delete(c.names, name)
+		}
+	})
 }
 
 func (s *checkpoints) markVanished(name string) {

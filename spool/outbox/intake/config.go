@@ -57,6 +57,8 @@ type Config struct {
 	Scheduled bool
 	// Selection decides which entries are sent.
 	Selection
+	// ArchiveDir is the path of a directory with delivered files, or "". It may be a hidden entry of the directory.
+	ArchiveDir string
 	// Moved, if set, is called when an event shows that the directory was renamed. It must not
 	// block.
 	Moved func()

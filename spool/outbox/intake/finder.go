@@ -72,6 +72,7 @@ type Finder struct {
 	watch         *watcher // nil without events
 	flush         flushState
 	checkpoints   checkpoints
+	guesses       guessCheck
 	order         *ordering // nil unless Config.Ordered is set; it then replaces events and pass
 
 	pass      *pass     // nil between passes
@@ -119,6 +120,7 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 		f.order = &ordering{events: orderedEvents{max: cfg.Bounds.Sorted}, mustList: true}
 	}
 	f.checkpoints = checkpoints{maxNames: cfg.Bounds.Reasons, scan: f.ScanOnSchedule}
+	f.guesses = guessCheck{cfg: &f.cfg, dir: f.dir, checker: &f.checker, checkpoints: &f.checkpoints, drafts: map[string]draft{}}
 	return f
 }
 
@@ -251,6 +253,7 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 	if f.watch != nil {
 		f.watch.drain()
 	}
+	f.guesses.checkDue()
 	if f.order != nil {
 		more, err = f.findInOrder(r)
 		return r.ready, more, err
@@ -288,7 +291,7 @@ func (f *Finder) more() bool {
 // ScheduleWake schedules a signal on Wake for the next due check, or for other if that is earlier and not
 // zero. If nothing is due, it stops the timer.
 func (f *Finder) ScheduleWake(other time.Time) {
-	due := earlier(earlier(f.observed.next(), f.recountAt), other)
+	due := earlier(earlier(f.observed.next(), f.recountAt), earlier(f.guesses.next(), other))
 	if f.order != nil {
 		// Only Find renews the time. A caller that fails before Find would otherwise be woken without pause.
 		due = earlier(due, f.order.due)
@@ -476,7 +479,7 @@ func (f *Finder) record(name string, st disk.Stat, why Reason, inPass bool) {
 		why = keptReason(why)
 	}
 	if why.Outcome() == LeftOut {
-		f.checkpoints.markDone(name)
+		f.guesses.check(name, why)
 	}
 	if f.cfg.Kept != nil && slices.Contains([]Reason{Link, Special, Temporary, DoneFlag}, why) {
 		f.records.forget(name)

@@ -64,13 +64,13 @@ func (f *Finder) followFlush() {
 }
 
 // UnfinishedHidden returns the hidden files that a program may still publish. They are open for writing, or have
-// changed within the time quiet. It also searches hidden directories, except the one at the path archive. It reads the disk,
+// changed within the time quiet. It also searches hidden directories, except Config.ArchiveDir. It reads the disk,
 // and examines at most Bounds.Checks hidden entries.
-func (f *Finder) UnfinishedHidden(ctx context.Context, quiet time.Duration, archive string) ([]string, error) {
+func (f *Finder) UnfinishedHidden(ctx context.Context, quiet time.Duration) ([]string, error) {
 	if f.watch != nil {
 		f.watch.drain()
 	}
-	s := &hiddenSearch{f: f, quiet: quiet, archive: archive, checksLeft: f.cfg.Bounds.Checks, seen: map[string]File{}}
+	s := &hiddenSearch{f: f, quiet: quiet, checksLeft: f.cfg.Bounds.Checks, seen: map[string]File{}}
 	if last := f.flush.hidden.Load(); last != nil {
 		s.last = *last
 	}
@@ -85,7 +85,6 @@ func (f *Finder) UnfinishedHidden(ctx context.Context, quiet time.Duration, arch
 type hiddenSearch struct {
 	f          *Finder
 	quiet      time.Duration
-	archive    string
 	checksLeft int
 	last, seen map[string]File // by name; the previous search and this one
 	unfinished []string
@@ -113,7 +112,7 @@ func (s *hiddenSearch) search(ctx context.Context, dir disk.Dir, prefix string) 
 // descend searches a subdirectory. An unreadable hidden directory counts like a file with unknown writers. The pass
 // reports any other.
 func (s *hiddenSearch) descend(ctx context.Context, parent disk.Dir, name string) {
-	if strings.Count(name, "/") >= spool.MaxDepth || filepath.Join(s.f.dir.Path(), name) == s.archive {
+	if strings.Count(name, "/") >= spool.MaxDepth || filepath.Join(s.f.dir.Path(), name) == s.f.cfg.ArchiveDir {
 		return
 	}
 	if err := s.searchSubdir(ctx, parent, name); err != nil && isHidden(name) {

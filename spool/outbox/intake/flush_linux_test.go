@@ -65,7 +65,8 @@ func TestUnfinishedHiddenFilesWithoutLeases(t *testing.T) {
 	defer func() { _ = disk.Unlock(lock) }()
 	check := func(quiet time.Duration, want ...string) {
 		t.Helper()
-		got, err := f.UnfinishedHidden(t.Context(), quiet, filepath.Join(dir, ".archive"))
+		f.cfg.ArchiveDir = filepath.Join(dir, ".archive")
+		got, err := f.UnfinishedHidden(t.Context(), quiet)
 		if slices.Sort(got); err != nil || !slices.Equal(got, want) {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}

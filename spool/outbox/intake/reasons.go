@@ -249,13 +249,16 @@ func (f *Finder) leaveOut(name string, isDir bool) bool {
 
 // countOmitted counts a hidden entry or an empty directory.
 func (f *Finder) countOmitted(name string) {
-	switch {
-	case name == "", isOwnState(name), name+"/" == bucketDir:
-	case f.cfg.Hides(name):
-		f.records.countLeftOut(name, f.cfg.hiddenReason())
-	default:
-		f.records.countLeftOut(name, EmptyDir)
+	if name == "" || isOwnState(name) || name+"/" == bucketDir {
+		return
 	}
+	why := EmptyDir
+	if f.cfg.Hides(name) {
+		why = f.cfg.hiddenReason()
+	}
+	f.records.countLeftOut(name, why)
+	f.checkpoints.markListed(name)
+	f.guesses.check(name, why)
 }
 
 // TooDeep is the reason of a directory whose files would have more than spool.MaxDepth directories in their paths.

@@ -33,8 +33,8 @@ func NewWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait [DIRECTORY...]",
 		Short: "Wait until the files of a directory have arrived",
-		Long: `Scan outboxes or copied directories now, and wait until each entry is delivered
-or left out. Delivered means that every inbox has confirmed the file. Files that
+		Long: `Scan outboxes or copied directories now, and wait until their files are
+delivered. Delivered means that every inbox has confirmed the file. Files that
 appear after the scan are not awaited. Without a directory, the command covers
 all outboxes and copied directories of the node.
 
@@ -42,8 +42,10 @@ The node asks each inbox with replace or tree whether it is new or has returned
 to a snapshot, and awaits its refill. If such an inbox is off and no file is to
 go, the command succeeds and says that it could not ask.
 
-The output lists the entries that are left out, such as hidden files and links.
-They do not arrive, and --strict makes them an error.
+The command fails if the relay has left out an entry by its own guess, such as a
+hidden file, a link or gearbox.part. It then names the option that sends the
+entry, and the pattern that excludes it. Entries that your patterns leave out,
+system files and drafts that are still being written fail only with --strict.
 
 ` + processedHelp + `
 
@@ -62,8 +64,8 @@ sent. A file that is open or has failed delays no other file's repair.
 Neither of these two works for an outbox, a cluster in mode one or key, or a
 numbered inbox. A file that has arrived as NAME~2 counts as a difference.
 
-The exit code is 0 if everything has arrived or is left out. It is 1 if a file
-has failed, the timeout has passed, or the node stops or cannot be reached. An
+The exit code is 0 if nothing is lacking. It is 1 if a file has failed or is
+lacking, the timeout has passed, or the node stops or cannot be reached. An
 unreachable inbox, a pause and a closed send window only prolong the wait. With
 --verify or --repair, a remaining difference or an inbox that cannot respond
 also gives 1.`,
@@ -76,7 +78,7 @@ also gives 1.`,
 		Args: cobra.ArbitraryArgs,
 	}
 	timeout := cli.DurationFlag(cmd, "timeout", 0, "how long to wait; 0 means no limit")
-	strict := cmd.Flags().Bool("strict", false, "fail if an entry is left out")
+	strict := cmd.Flags().Bool("strict", false, "fail if any entry is left out, even by your own patterns")
 	verify := cmd.Flags().Bool("verify", false, "also compare each copied directory with its inboxes")
 	repair := cmd.Flags().Bool("repair", false, "like --verify, and send what is missing or differs")
 	processed := cmd.Flags().Bool("processed", false, "also wait until the consumers have finished the files, and list the failures")
@@ -320,6 +322,9 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 		if isStrict && slices.ContainsFunc(d.LeftOut, isMissing) {
 			return fmt.Errorf("%s has entries that are left out, which --strict does not allow", d.Path)
 		}
+		if len(d.Lacking) > 0 {
+			return fmt.Errorf("%s is not complete: the relay has left out entries such as %s; send or exclude them", d.Path, d.Lacking[0].Sample)
+		}
 		if isStrict && d.Verification != nil && hasChanged(d) {
 			return fmt.Errorf("%s has files that have appeared or changed since they were compared, which --strict does not allow", d.Path)
 		}
@@ -353,11 +358,26 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 		if text := keptBothText(a.KeptBoth); text != "" {
 			fmt.Fprintf(out, "  %s\n", text)
 		}
+		printLacking(out, d)
 		printUnasked(out, d.Unasked)
 		printProcessing(out, d)
 	}
 	printRenamed(out, result.Renamed)
 	w.printFailures(out, result)
+}
+
+// printLacking omits the remedies that the line of the left-out entries has.
+func printLacking(w io.Writer, d httpapi.WaitedDirectory) {
+	for _, l := range d.Lacking {
+		if slices.Contains(d.LeftOut, l) {
+			continue
+		}
+		name := l.Sample
+		if l.Entries > 1 {
+			name += fmt.Sprintf(" and %d more", l.Entries-1)
+		}
+		fmt.Fprintf(w, "  lacking: %s; %s\n", console.Printable(name), console.Printable(l.Remedy))
+	}
 }
 
 // maxUnasked limits the inboxes that the text of a wait names.
