@@ -16,7 +16,7 @@ all_arrive() {
 follows_replaced_directories() {
   local dirs=({/home/tester,/root,/tmp,/srv,/data}/job/export) pid show_pid='sudo systemctl show -p MainPID --value bucket-relay'
   local for_each="for dir in ${dirs[*]}; do"
-  on n2 "sudo mkdir -p ${dirs[*]}; sudo bucket-relay add ${dirs[*]/#/--copy nightly=} --yes" >/dev/null
+  on n2 "sudo mkdir -p ${dirs[*]}; sudo bucket-relay add $(printf -- '--copy nightly=%s,settle=1s ' "${dirs[@]}") --yes" >/dev/null
   all_arrive first "${dirs[@]}"
   pid=$(on n2 "$show_pid")
   on n2 "$for_each sudo rm -r \$dir; sudo mkdir \$dir; done"
@@ -39,7 +39,7 @@ follows_replaced_directories() {
 
 follows_a_disk_in_a_home_directory() {
   local usb=/home/tester/usb
-  on n2 "mkdir $usb; echo 1 >$usb/underneath; sudo mount -t tmpfs usb $usb; sudo bucket-relay add --copy nightly=$usb --yes" >/dev/null
+  on n2 "mkdir $usb; echo 1 >$usb/underneath; sudo mount -t tmpfs usb $usb; sudo bucket-relay add --copy nightly=$usb,settle=1s --yes" >/dev/null
   all_arrive mounted $usb
   on n2 "sudo umount $usb"
   reports n2 "no file system is mounted at $usb"
@@ -51,7 +51,7 @@ follows_a_disk_in_a_home_directory() {
 moves_the_staging_area() {
   local staging
   on n2 'sudo mkdir -p /mnt/big; sudo mount -t tmpfs big /mnt/big; mkdir dumps; echo 1 >dumps/sent
-    sudo bucket-relay add --copy nightly=~/dumps --yes' >/dev/null
+    sudo bucket-relay add --copy nightly=~/dumps,settle=1s --yes' >/dev/null
   retry on n2 'rm nightly/sent'
   on n2 'sudo bucket-relay add --copy nightly=~/dumps,send_window=$(date -ud "2 hours" +%H:00)-$(date -ud "3 hours" +%H:00); echo 2 >dumps/waiting' >/dev/null
   retry on n2 'sudo find /var/lib/bucket-relay -name "*waiting" | grep -q .'
@@ -74,8 +74,8 @@ copies() {
   retry on n2 'test -e /data/nas/from-nas'
   before=$(on n2 "$list")
   says n2 'sudo bucket-relay add --copy runs=/data/ro' 'contains 1 file (2 B)'
-  on n2 'sudo bucket-relay add --collect runs=~/runs --copy runs=/srv/exports --skip-existing
-    sudo bucket-relay add --copy runs=/data/ro --copy runs=/data/nas --copy runs=~/own --yes
+  on n2 'sudo bucket-relay add --collect runs=~/runs --copy runs=/srv/exports,settle=1s --skip-existing
+    sudo bucket-relay add --copy runs=/data/ro,settle=1s --copy runs=/data/nas --copy runs=~/own,settle=1s --yes
     sudo sed -i "/copy: .data.nas/a\    settle: 2s" /etc/bucket-relay/relay.yaml; sudo bucket-relay reload
     sudo bucket-relay check --config /etc/bucket-relay/relay.yaml' >/dev/null
   retry on n2 'rm runs/from-ro'

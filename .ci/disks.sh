@@ -41,7 +41,7 @@ set_up_disks() {
   on b 'mkdir usb; sudo mount stick.img usb; sudo rmdir usb/*'
   on b 'sudo bucket-relay init --collect files=/disk/spool --collect usb=$HOME/usb --user bob --start' >/dev/null
   on a "umask 077; echo $(on b 'sudo bucket-relay invite a --send files --send usb >a.invite; cat a.invite') >a.invite; mkdir usb-out"
-  on a 'sudo bucket-relay join a.invite --send files=/disk/spool --send usb=$HOME/usb-out --user alice --start' >/dev/null
+  on a 'sudo bucket-relay join a.invite --send files=/disk/spool,settle=1s --send usb=$HOME/usb-out,settle=1s --user alice --start' >/dev/null
 }
 
 # use_stored_drop_in gives b the drop-in that version 0.5.0 stored. No upgrade rewrites that file.

@@ -104,10 +104,10 @@ links() {
   on b 'sudo dpkg --no-triggers -i bucket-relay_*.deb; sudo mount --make-rshared /; sudo chmod 755 /srv
     sudo install -d -o bob /srv/lab; sudo mkdir /srv/{healthy,kept,staged,for-in}; mkdir export /srv/lab/{copied,out,in,archive}
     sudo install -d -o bucket-relay -m 700 /srv/private; echo secret | sudo install -o bucket-relay -m 600 /dev/stdin /srv/private/marker
-    sudo bucket-relay init --collect c --collect d=/srv/lab/in --send c=/srv/lab/out --send d=/srv/for-in --yes \
-      --copy c=/srv/lab/copied --copy c=/srv/healthy --copy c=~/export --advertise 127.0.0.1 --start
-    sudo bucket-relay add --send c=/srv/kept --archive /srv/lab/archive --yes
-    sudo bucket-relay add --copy c=/srv/staged --staging /srv/lab/staging --yes' >/dev/null
+    sudo bucket-relay init --collect c --collect d=/srv/lab/in --send c=/srv/lab/out,settle=1s --send d=/srv/for-in,settle=1s --yes \
+      --copy c=/srv/lab/copied,settle=1s --copy c=/srv/healthy,settle=1s --copy c=~/export,settle=1s --advertise 127.0.0.1 --start
+    sudo bucket-relay add --send c=/srv/kept,settle=1s --archive /srv/lab/archive --yes
+    sudo bucket-relay add --copy c=/srv/staged,settle=1s --staging /srv/lab/staging --yes' >/dev/null
   says b 'sudo systemctl show -p User -p AmbientCapabilities bucket-relay | sort | xargs' 'AmbientCapabilities=cap_lease User=bucket-relay'
   configuration=$(on b 'echo $(sudo ls -A /etc/bucket-relay)')
   passes first /srv/lab/copied /srv/lab/out /srv/kept /srv/staged /home/bob/export

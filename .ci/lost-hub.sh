@@ -19,7 +19,7 @@ lost_hub() {
     sudo usermod --uid 871 bucket-relay"
   on b "$(hub_command 'backup restore')"
   [[ $(on b "$permissions") == "$before" ]] || fail "the restore has changed owners or modes: $(on b "$permissions")"
-  on a 'echo restored >/srv/A/restored'
+  on a 'echo restored >/srv/A/.new; mv /srv/A/.new /srv/A/restored'
   retry on b 'grep restored /srv/B/restored; rm /srv/B/restored'
   on b "sudo systemctl is-active $unit; sudo systemctl is-enabled $unit; sudo systemctl disable --now $unit"
   on b 'sudo rm -r /srv/{C,D} /etc/bucket-relay/each/copy'

@@ -1,8 +1,8 @@
 # The part of .ci/tutorial in which settings and alarms take one command on each host, and no editor. b is the hub. a is
 # a shop, and then a second member.
 
-# till NAME [BYTES] writes a file into the shop's outbox, as the fleet tutorial does.
-till() { on a "seq 99999 | head -c ${2:-2} | sudo -u bucket-relay tee /srv/relay/out/sales/$1 >/dev/null"; }
+# till NAME [BYTES] writes a file into the shop's outbox.
+till() { on a "seq 99999 | head -c ${2:-2} | sudo -u bucket-relay tee /srv/relay/out/sales/.new >/dev/null; sudo mv /srv/relay/out/sales/{.new,$1}"; }
 
 # start_webhook runs a server on b that appends each message to /run/webhook.
 start_webhook() {

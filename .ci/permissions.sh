@@ -37,8 +37,8 @@ copies_stay_private() {
   on a 'sudo install -d -o alice /srv/kept /srv/held; sudo mount --mkdir -t tmpfs -o mode=755 archive /srv/other-disk
     sudo systemctl restart bucket-relay; sudo install -m 640 /etc/passwd /srv/held/staged'
   retry on a 'sudo bucket-relay status >/dev/null'
-  on a 'sudo bucket-relay add --send files=/srv/kept --archive /srv/other-disk/archive --yes
-    sudo bucket-relay add --copy files=/srv/held,send_window=$(date -ud "2 hours" +%H:00)-$(date -ud "3 hours" +%H:00) --yes
+  on a 'sudo bucket-relay add --send files=/srv/kept,settle=1s --archive /srv/other-disk/archive --yes
+    sudo bucket-relay add --copy files=/srv/held,settle=1s,send_window=$(date -ud "2 hours" +%H:00)-$(date -ud "3 hours" +%H:00) --yes
     sudo install -m 640 /etc/passwd /srv/archived; sudo mv /srv/archived /srv/kept' >/dev/null
   retry on a 'sudo find /srv/other-disk -name archived -perm 600 | grep .'
   retry on a 'sudo find /var/lib/bucket-relay -name "*staged" -perm 600 | grep .'
@@ -59,7 +59,7 @@ only_the_node_reads() {
 links_send_nothing() {
   on a 'sudo bash -c "umask 077; mkdir -p /srv/vault/{copied,bound,.relay}; echo secret | tee /srv/vault/{.,copied,bound,.relay}/secret"
     sudo install -d -o alice /srv/alice; mkdir /srv/alice/copied bound
-    sudo bucket-relay add --copy files=/srv/alice/copied --copy files=~/bound --subdirectories --yes
+    sudo bucket-relay add --copy files=/srv/alice/copied,settle=1s --copy files=~/bound,settle=1s --subdirectories --yes
     for dir in /srv/A /srv/alice/copied; do ln -s /srv/vault/secret $dir/file-link; ln -s /srv/vault $dir/dir-link; done' >/dev/null
   says a 'ln /etc/shadow /srv/A/hard-link' 'failed to create hard link'
   put_private /srv/alice/copied/after-links
@@ -114,7 +114,7 @@ permissions() {
     sudo bucket-relay init --collect files=/srv/B --collect probe=/srv/probe --read-all --yes --start' >/dev/null
   on a "sudo rm -rf /srv/A; sudo install -d -o alice /srv/A /srv/ordered; umask 077; echo $(on b 'sudo bucket-relay invite a --send files') >a.invite"
   says a "$join --read-all" 'not confirmed'
-  on a "$join --read-all --yes; $join; sudo bucket-relay add --send files=/srv/ordered,ordered" >/dev/null
+  on a "$join --read-all --yes; $join; sudo bucket-relay add --send files=/srv/ordered,ordered,settle=1s" >/dev/null
   run_advice 'sudo bucket-relay check' 'add --read-all=false'
   blocked_order
   run_section $page 'Withdraw the option'

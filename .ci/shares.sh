@@ -16,7 +16,7 @@ mount_share() {
 unusual_names() {
   local name words=() i=0
   for name in "Bob's scans" '5" disks' 'a:b \ 50%'; do words+=("\$HOME/$(printf %q "$name")"); done
-  on n1 "sudo bucket-relay add --collect scans=~/scanned --send scans=~/local ${words[*]/#/--send scans=}" >/dev/null
+  on n1 "sudo bucket-relay add --collect scans=~/scanned --send scans=~/local,settle=1s ${words[*]/#/--send scans=}" >/dev/null
   for name in "${words[@]}"; do sends "$name" "name-$((++i))"; done
   says n1 "sudo bucket-relay add --send scans=~/$(printf %q "Bob's 5\" disks")" 'both an apostrophe and a quotation mark'
 }
@@ -24,7 +24,7 @@ unusual_names() {
 # private_share starts the service beside a dead and a hung share in a home directory.
 private_share() {
   mount_share private /home/tester/nas
-  on n1 'sudo bucket-relay add --send scans=~/nas/scans' >/dev/null
+  on n1 'sudo bucket-relay add --send scans=~/nas/scans,settle=1s' >/dev/null
   on n1 'sudo systemctl kill --signal KILL private; sudo systemctl kill --signal KILL bucket-relay' # systemd restarts it
   reports n1 'nas/scans was unreachable when the service started: transport endpoint is not connected'
   sends local beside-private
@@ -40,7 +40,7 @@ private_share() {
 # failed_disk starts the service beside a failed local disk directly below /.
 failed_disk() {
   on n1 'truncate -s 300M xfs.img; /sbin/mkfs.xfs -q xfs.img; sudo mkdir /failing; sudo mount xfs.img /failing
-    sudo bucket-relay add --send scans=/failing/scans' >/dev/null
+    sudo bucket-relay add --send scans=/failing/scans,settle=1s' >/dev/null
   on n1 'sudo systemctl stop bucket-relay; sudo xfs_io -x -c "shutdown -f" /failing; sudo systemctl start bucket-relay'
   sends local beside-failed
   reports n1 'input/output error'
@@ -50,7 +50,7 @@ failed_disk() {
 
 # covered_files hides files in an outbox while the service is stopped, and then in a closed outbox.
 covered_files() {
-  on n1 'mkdir volume; sudo mkdir /srv/late; sudo mount --bind volume /srv/late; sudo bucket-relay add --send scans=/srv/late' >/dev/null
+  on n1 'mkdir volume; sudo mkdir /srv/late; sudo mount --bind volume /srv/late; sudo bucket-relay add --send scans=/srv/late,settle=1s' >/dev/null
   on n1 'sudo systemctl stop bucket-relay; sudo umount /srv/late; sudo touch /srv/late/at-boot
     sudo mount --bind volume /srv/late; sudo systemctl start bucket-relay'
   reports n1 'a mount hides the file "at-boot"'
@@ -77,7 +77,7 @@ shares() {
   private_share
   failed_disk
   mount_share dead /data/share
-  on n1 'sudo bucket-relay add --send scans=/data/share/scans' >/dev/null
+  on n1 'sudo bucket-relay add --send scans=/data/share/scans,settle=1s' >/dev/null
   on n1 'sudo systemctl kill --signal KILL dead; sudo systemctl restart bucket-relay'
   sends local beside-dead
   reports n1 'transport endpoint is not connected'
@@ -88,7 +88,7 @@ shares() {
   mount_share dead /data/share
 
   mount_share hung /nas
-  on n1 'sudo bucket-relay add --send scans=/nas/scans' >/dev/null
+  on n1 'sudo bucket-relay add --send scans=/nas/scans,settle=1s' >/dev/null
   on n1 'sudo systemctl stop bucket-relay; sudo systemctl kill --signal STOP hung; sudo systemctl start bucket-relay'
   sends local beside-hung
   says n1 'sudo bucket-relay close /nas/scans' '/nas/scans does not respond'

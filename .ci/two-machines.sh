@@ -49,7 +49,7 @@ set_up_quick_start() {
 quick_start() {
   local listening
   set_up_quick_start
-  on a 'echo renamed >renamed; mv renamed /srv/A/; umask 077; echo private >/srv/A/private'
+  on a 'echo renamed >renamed; mv renamed /srv/A/; umask 077; echo private >/srv/A/.new; mv /srv/A/.new /srv/A/private'
   retry on b 'grep renamed /srv/B/renamed; grep private /srv/B/private'
   on a 'echo direct >direct; sudo bucket-relay send --to files direct' || fail "send does not find the site's token"
   on b 'grep direct /srv/B/direct'
@@ -142,13 +142,13 @@ user_without_rights() {
 deleted_user() {
   on a 'sudo useradd leaver; sudo bucket-relay add --user leaver --yes >/dev/null
     sudo mkdir -p /data/disk; sudo mount -t tmpfs -o mode=755 disk /data/disk
-    sudo bucket-relay add --send files=/data/disk/out --archive /data/kept --yes; echo kept >/data/disk/out/kept
+    sudo bucket-relay add --send files=/data/disk/out,settle=1s --archive /data/kept --yes; echo kept >/data/disk/out/kept
     sudo bucket-relay add --collect replies=/data/former --yes' >/dev/null
   retry on a 'sudo cat /data/kept/kept'
   on a 'sudo bucket-relay close /data/disk/out --yes; sudo bucket-relay add --collect replies=~/from-b --yes
     sudo systemctl stop bucket-relay; sudo userdel leaver' >/dev/null
   says a 'sudo bucket-relay check --config /etc/bucket-relay/relay.yaml' 'leaver no longer exists'
-  on a 'sudo bucket-relay add --user alice --yes >/dev/null; sudo systemctl start bucket-relay; echo inherited >/srv/A/inherited'
+  on a 'sudo bucket-relay add --user alice --yes >/dev/null; sudo systemctl start bucket-relay; echo inherited >/srv/A/.new; mv /srv/A/.new /srv/A/inherited'
   retry on b 'cat /srv/B/inherited'
   says a 'echo [$(sudo find /etc/bucket-relay /var/lib/bucket-relay /srv/A /srv/relay /data ~ -nouser -o -nogroup 2>/dev/null)]' '[]'
   says a 'acls=$(sudo getfacl -Rsp /etc/bucket-relay /srv /data ~); echo [$(grep -B6 -E "user:[0-9]+:" <<<"$acls")]' '[]'
@@ -171,7 +171,7 @@ edited_by_hand() {
 rejected_change() {
   on a 'printf "[Service]\nExecStartPre=test ! -e $HOME/rejected\n" | sudo tee /etc/systemd/system/bucket-relay.service.d/test.conf >/dev/null'
   says a 'sudo bucket-relay add --send files=~/rejected --user bucket-relay' 'the change was undone'
-  on a 'sudo rm /etc/systemd/system/bucket-relay.service.d/test.conf; [[ ! -e rejected ]]; echo restored >/srv/A/restored'
+  on a 'sudo rm /etc/systemd/system/bucket-relay.service.d/test.conf; [[ ! -e rejected ]]; echo restored >/srv/A/.new; mv /srv/A/.new /srv/A/restored'
   retry on b 'cat /srv/B/restored'
 }
 

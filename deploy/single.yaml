@@ -29,7 +29,7 @@ uploaders:
       - { match: '', cluster: cluster2 }
     after: delete                # what to do with a delivered file; or { archive: DIR }
     ready: auto                  # how to detect a complete file; or done-file, quiet, rename
-    settle: 1s                   # how long a file written in place must be closed and unchanged
+    settle: 10s                  # how long a file written in place must be closed and unchanged
     window: 4096                 # maximum number of files tracked in memory
     max_age: 0s                  # time until an undelivered file becomes a dead letter; 0: never
 

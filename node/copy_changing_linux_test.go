@@ -53,7 +53,7 @@ func TestMarkerWhoseDataHasVanishedIsReported(t *testing.T) {
 		shop.stop()
 		for _, name := range []string{"a", "b", "DONE"} {
 			nodetest.MustWrite(t, filepath.Join(out, name), strings.Repeat("x", 1<<20))
-			time.Sleep(5 * time.Second)
+			time.Sleep(15 * time.Second) // longer than settle
 		}
 		w.must(os.Remove(filepath.Join(out, "b")))
 		shop.start()

@@ -46,7 +46,7 @@ func TestTreeFollowsWithoutACommandAtTheSender(t *testing.T) {
 
 		r.write(".git/"+strings.Repeat("%", 255), 1)
 		r.path("new/empty/absent")
-		time.Sleep(5 * time.Second)
+		time.Sleep(15 * time.Second) // longer than settle
 		s := r.outbox()
 		if s.Status != httpapi.StatusOK || s.Account.LeftOut != 3 || !strings.Contains(s.LeftOut[0].Remedy, "add --collect files,tree` on c") {
 			t.Fatalf("got %+v with %+v", s, *s.Account)

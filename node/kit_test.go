@@ -47,7 +47,7 @@ data_dir: %[1]s/data
 http: 127.0.0.1:0
 network: { static: static.yaml }
 uploaders:
-  - { spool: %[1]s/out, name: out, nexthop: %[2]s }
+  - { spool: %[1]s/out, name: out, settle: 1s, nexthop: %[2]s }
 collectors:
   - { cluster: c, id: c1, spool: %[1]s/in }
 `, dir, rules)

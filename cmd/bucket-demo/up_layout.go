@@ -70,8 +70,8 @@ gossip: {{.Gossip}}
 network: { join: [{{.Join}}], bootstrap_expect: {{.Nodes}}, collector_port_start: {{.Collectors}} }
 {{- end}}
 uploaders:
-  - { name: gateway, spool: {{printf "%q" .GatewayOut}}, nexthop: [ { match: '', cluster: visualize } ] }
-  - { name: visualize, spool: {{printf "%q" .VisualizeOut}}, nexthop: [ { match: '', cluster: archive } ] }
+  - { name: gateway, spool: {{printf "%q" .GatewayOut}}, settle: 1s, nexthop: [ { match: '', cluster: visualize } ] }
+  - { name: visualize, spool: {{printf "%q" .VisualizeOut}}, settle: 1s, nexthop: [ { match: '', cluster: archive } ] }
 collectors:
   - { id: visualize_{{.Name}}, cluster: visualize, address: 127.0.0.1, spool: {{printf "%q" .VisualizeIn}}, acknowledge: {{.Acknowledge}} }
   - { id: archive_{{.Name}}, cluster: archive, address: 127.0.0.1, spool: {{printf "%q" .ArchiveIn}}, acknowledge: {{.Acknowledge}} }

@@ -118,8 +118,8 @@ func TestCopiedFileOnWindowsRestsForAMinuteByDefault(t *testing.T) {
 	}{
 		{message.Windows, "copy: own", time.Minute},
 		{message.Windows, "copy: own, settle: 1s", time.Second},
-		{message.Windows, "spool: own", time.Second},
-		{message.Unix, "copy: own", time.Second},
+		{message.Windows, "spool: own", defaultSettle},
+		{message.Unix, "copy: own", defaultSettle},
 	} {
 		c, _, err := loadSite(t, tc.system, keyring.Token{Scopes: []string{"send:a"}}, "uploaders: [{"+tc.settings+", "+ruleToA+"}]")
 		if err != nil || c.Uploaders[0].Settle != tc.want {

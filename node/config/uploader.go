@@ -89,7 +89,7 @@ type Uploader struct {
 	// "quiet" or "rename".
 	Ready string `setting:"ready"`
 	// Settle is how long a closed file must be unchanged under "auto" and "quiet".
-	// More than 0, at most 1h; the default is 1s, or 1m with Copy on Windows. See also SettleUnseen.
+	// More than 0, at most 1h; the default is 10s, or 1m with Copy on Windows. See also ShortSettle and SettleUnseen.
 	Settle time.Duration `setting:"settle"`
 	// Window is the maximum number of queued files in memory, 1–1,000,000. A larger number uses more memory,
 	// and a smaller one reduces throughput. The default is 4096.
@@ -134,11 +134,20 @@ func (u Uploader) Selection() intake.Selection {
 	}
 }
 
-// SettleUnseen returns how long a file must be unchanged when the node cannot see its writers. That
-// is intake.DefaultSettleUnseen while Settle has its default value. Otherwise it is Settle, but at
-// least minSettleUnseen.
-func (u Uploader) SettleUnseen() time.Duration {
+// ShortSettle returns the settle time of a file for which a command waits. It shortens only the default, because any other
+// value is the operator's statement about the pauses of the writers.
+func (u Uploader) ShortSettle() time.Duration {
 	if u.Settle == defaultSettle {
+		return shortSettle
+	}
+	return u.Settle
+}
+
+// SettleUnseen returns how long a file must be unchanged when the node cannot see its writers. That
+// is intake.DefaultSettleUnseen while Settle has its default value or is shortSettle. Otherwise it is
+// Settle, but at least minSettleUnseen.
+func (u Uploader) SettleUnseen() time.Duration {
+	if u.ShortSettle() == shortSettle {
 		return intake.DefaultSettleUnseen
 	}
 	return max(u.Settle, minSettleUnseen)
@@ -150,7 +159,9 @@ func (c Config) ListedUploaders() []Uploader {
 }
 
 const (
-	defaultSettle = time.Second
+	// defaultSettle covers a script that appends to a file with pauses of a few seconds.
+	defaultSettle = 10 * time.Second
+	shortSettle   = time.Second
 	// minSettleUnseen is the lower bound of SettleUnseen. An operator may choose a short settle
 	// time for files that are known to be closed. If that time also applied when the node cannot
 	// see the writers, a file would be sent incomplete whenever its writer paused.

@@ -10,6 +10,7 @@ import (
 func TestSettleUnseen(t *testing.T) {
 	for settle, want := range map[time.Duration]time.Duration{
 		defaultUploader().Settle: time.Minute,
+		time.Second:              time.Minute,
 		time.Millisecond:         10 * time.Second,
 		30 * time.Second:         30 * time.Second,
 		time.Hour:                time.Hour,

@@ -144,7 +144,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 func (o *opener) outboxConfig(c config.Uploader) outbox.Config {
 	readiness := o.intakeOf(c)
 	if c.HasDefaultSpool { // it gets only complete copies, so a long settle time would only delay its retries
-		readiness.Settle = min(readiness.Settle, time.Second)
+		readiness.ShortSettle = min(readiness.ShortSettle, time.Second)
 	}
 	return outbox.Config{
 		OpenDir:      o.openerFor(c),
@@ -161,6 +161,7 @@ func (o *opener) intakeOf(c config.Uploader) intake.Config {
 	return intake.Config{
 		Ready:        intake.Readiness(c.Ready),
 		Settle:       c.Settle,
+		ShortSettle:  c.ShortSettle(),
 		SettleUnseen: c.SettleUnseen(),
 		Selection:    c.Selection(),
 		Ordered:      c.Ordered,

@@ -127,11 +127,11 @@ func (o *Outbox) createParts() {
 	o.jobs = newRecordDir(relay, jobsName)
 	o.deletions = newRecordDir(relay, deletionsName)
 	o.resent = &resentRecords{relay: relay}
-	o.writers = &writers{finder: o.finder, grace: cfg.Grace, settleUnseen: cfg.SettleUnseen}
+	o.writers = &writers{finder: o.finder, grace: cfg.ShortGrace(), settleUnseen: cfg.SettleUnseen}
 	o.claims = &claimer{
 		ordered:       cfg.Ordered,
 		checksWriters: cfg.Ready.ChecksWriters(),
-		settle:        cfg.Settle,
+		settle:        cfg.ShortSettle,
 		log:           o.log,
 		root:          o.dirs.root,
 		ids:           ids,

@@ -240,6 +240,9 @@ func (n *node) writeConfig() string {
 	for _, o := range n.outboxes {
 		fmt.Fprintf(&b, "  - spool: %q\n    name: %s\n    nexthop: %s\n", o.dir, o.name, o.nexthop)
 		b.WriteString(indent(o.options))
+		if !strings.Contains(indent(o.options), "settle:") { // the tests need not wait for the default
+			b.WriteString("    settle: 1s\n")
+		}
 	}
 	if len(n.inboxes) > 0 {
 		b.WriteString("collectors:\n")

@@ -87,9 +87,13 @@ func (s *site) joinArgs() []string {
 	if s.options.copies {
 		send = "--copy"
 	}
+	outbox := s.options.outbox
+	if !s.options.copies && !strings.Contains(outbox, "settle=") { // Windows reports no rename, so each file must settle
+		outbox = strings.TrimPrefix(outbox+",settle=1s", ",")
+	}
 	return []string{
 		"join", s.pc.Path(s.invitation), "--http", s.addr, "--subdirectories", "--yes",
-		send, directory("up", s.pc.Path(s.out), s.options.outbox), "--collect", directory("down", s.pc.Path(s.in), s.options.inbox),
+		send, directory("up", s.pc.Path(s.out), outbox), "--collect", directory("down", s.pc.Path(s.in), s.options.inbox),
 	}
 }
 

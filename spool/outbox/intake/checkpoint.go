@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Checkpoint follows the entries that a directory has at one moment, until each is taken or left out. It learns them from
@@ -33,7 +34,8 @@ const (
 // checkpoints holds the open checkpoints of a Finder.
 type checkpoints struct {
 	maxNames int
-	scan     func() // requests a pass
+	scan     func()      // requests a pass
+	hasBegun atomic.Bool // the Finder has not seen the newest checkpoint yet
 
 	mu   sync.Mutex
 	open []*Checkpoint
@@ -46,6 +48,7 @@ func (f *Finder) NewCheckpoint() *Checkpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.open = append(s.open, c)
+	s.hasBegun.Store(true)
 	s.scan()
 	return c
 }
@@ -116,6 +119,16 @@ func (s *checkpoints) awaits(name string) bool {
 	return slices.ContainsFunc(s.open, func(c *Checkpoint) bool {
 		_, isAwaited := c.names[name]
 		return isAwaited
+	})
+}
+
+// mayAwait is like awaits, but includes every entry while a checkpoint is still learning the entries.
+func (s *checkpoints) mayAwait(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.open, func(c *Checkpoint) bool {
+		_, isAwaited := c.names[name]
+		return isAwaited || c.phase != following
 	})
 }
 

@@ -43,6 +43,10 @@ type Config struct {
 	Settle time.Duration
 	// Grace replaces Settle in Auto. The default is Settle.
 	Grace time.Duration
+	// ShortSettle limits Settle and Grace for a file that a [Checkpoint] awaits, and Grace for a file that was renamed in
+	// while it was open or unwatched. It is also the pause before a failed claim is repeated. The default is the longer of
+	// Settle and Grace.
+	ShortSettle time.Duration
 	// SettleUnseen is how long a file must be unchanged when neither a lease nor a rename shows
 	// that it is closed. The default is DefaultSettleUnseen, or Settle if that is longer.
 	SettleUnseen time.Duration
@@ -112,6 +116,9 @@ func (c Config) Defaults() Config {
 	if c.Grace <= 0 {
 		c.Grace = c.Settle
 	}
+	if c.ShortSettle <= 0 {
+		c.ShortSettle = max(c.Settle, c.Grace)
+	}
 	if c.SettleUnseen <= 0 {
 		c.SettleUnseen = max(DefaultSettleUnseen, c.Settle)
 	}
@@ -120,3 +127,6 @@ func (c Config) Defaults() Config {
 	}
 	return c
 }
+
+// ShortGrace returns Grace as ShortSettle limits it.
+func (c *Config) ShortGrace() time.Duration { return min(c.Grace, c.ShortSettle) }

@@ -38,12 +38,14 @@ type File struct {
 	since   time.Time // when the settle time began, on the monotonic clock
 	due     time.Time // when the next check is due
 	// credit is how long the file had been unchanged before since, according to its ctime.
-	credit  time.Duration
-	wasOpen bool          // the last check found a writer
-	retried bool          // its reason is kept until the claim succeeds
-	checks  int           // checks since the last event
-	content *contentCheck // nil unless only the content can show a writer
-	run     changeRun
+	credit time.Duration
+	// isHurried makes Config.ShortSettle apply. A checkpoint has awaited the file, or it was probably renamed in.
+	isHurried bool
+	wasOpen   bool          // the last check found a writer
+	retried   bool          // its reason is kept until the claim succeeds
+	checks    int           // checks since the last event
+	content   *contentCheck // nil unless only the content can show a writer
+	run       changeRun
 }
 
 // WasMovedIn reports whether the file's last event was a rename into the directory.
@@ -82,6 +84,9 @@ type Finder struct {
 	// returned holds the inodes of files that were put back, so that those rename events are
 	// ignored.
 	returned map[string]uint64
+	// inNewDir has the entries whose pending events come from the listing of a new directory. The value reports that the
+	// directory was renamed in.
+	inNewDir map[string]bool
 }
 
 // New returns a Finder for an open directory, which the caller continues to own. The config must
@@ -107,6 +112,7 @@ func New(cfg Config, dir disk.Dir, log *slog.Logger) *Finder {
 		records:  newReasonRecords(cfg.Bounds.Reasons),
 		observed: observedSet{max: cfg.Bounds.Observe, files: map[string]*File{}},
 		returned: map[string]uint64{},
+		inNewDir: map[string]bool{},
 	}
 	f.checker = checker{
 		cfg:              &f.cfg,
@@ -264,6 +270,7 @@ func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (read
 	}
 	f.followSchedule()
 	f.followFlush()
+	f.followCheckpoints()
 	// Reserve a quarter for the pass, so that a busy producer does not starve older files.
 	if f.isPassPending() {
 		r.maxReady -= r.maxReady / 4
@@ -328,10 +335,11 @@ func (f *Finder) checkEvents(r *findState) {
 	for !r.done() {
 		eventName, movedIn, ok := f.events.next()
 		if !ok {
+			clear(f.inNewDir)
 			return
 		}
 		if dir, is := strings.CutSuffix(eventName, "/"); is {
-			f.addNewDir(r, dir)
+			f.addNewDir(r, dir, movedIn || f.inNewDir[eventName])
 			continue
 		}
 		name, _ := f.fileFor(eventName)
@@ -342,6 +350,7 @@ func (f *Finder) checkEvents(r *findState) {
 		}
 		r.checksLeft--
 		f.checkName(r, name, movedIn)
+		delete(f.inNewDir, eventName)
 	}
 }
 
@@ -408,9 +417,14 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 		if r.inPass {
 			file.credit = f.checker.ageOf(file)
 		}
+		hasRenamedDir, isInNewDir := f.inNewDir[name]
+		if r.inPass || isInNewDir {
+			file.isHurried = f.mayBeRenamed(file, hasRenamedDir)
+		}
 	}
 	file.To = to.To
 	file.movedIn = movedIn
+	file.isHurried = file.isHurried || f.shouldHurry(file)
 	if awaitsRename {
 		// Observe the file for a few seconds, so that its old name soon leaves Stats after the
 		// rename.
@@ -432,6 +446,34 @@ func (f *Finder) checkName(r *findState, name string, movedIn bool) {
 	r.names[name] = struct{}{}
 	r.add(file)
 	f.observed.drop(name)
+}
+
+// shouldHurry reports whether Config.ShortSettle applies to a file. A checkpoint follows a copy that is read again by
+// its record, and no longer by its name.
+func (f *Finder) shouldHurry(file *File) bool {
+	if file.movedIn && f.cfg.Ready == Auto {
+		return true
+	}
+	return f.checkpoints.mayAwait(file.Name) || (file.run.isRetry && f.checkpoints.isAnyOpen())
+}
+
+// mayBeRenamed guesses how a file has arrived if no event shows that. A write sets both times, and a rename only the ctime.
+func (f *Finder) mayBeRenamed(file *File, hasRenamedDir bool) bool {
+	return f.cfg.Ready == Auto && (hasRenamedDir || file.Stat.CTime.After(file.Stat.MTime))
+}
+
+// followCheckpoints checks the settling files again when a checkpoint has begun. Its pass cannot do that while the
+// observed set is full.
+func (f *Finder) followCheckpoints() {
+	if hasBegun := f.checkpoints.hasBegun.Swap(false); !hasBegun || f.cfg.ShortSettle >= f.cfg.Settle {
+		return
+	}
+	for _, file := range f.observed.files {
+		if !file.isHurried && !spool.IsDirectory(file.Name) {
+			file.isHurried = true
+			file.due = time.Now()
+		}
+	}
 }
 
 func (f *Finder) isGone(name string) bool {
@@ -511,7 +553,7 @@ func (f *Finder) Claimed(file *File) {
 	f.checkpoints.markDone(file.Name)
 	if file.IsChanging {
 		next := &File{Name: file.Name, Stat: file.Stat, since: time.Now(), run: changeRun{isDeclined: file.run.isDeclined}}
-		f.observe(&findState{}, next, file.Stat, next.run.explain(Settling), f.cfg.Grace)
+		f.observe(&findState{}, next, file.Stat, next.run.explain(Settling), f.cfg.ShortGrace())
 	}
 }
 
@@ -542,7 +584,7 @@ func (f *Finder) ClaimFailed(file *File, err error) {
 		return
 	}
 	why := Unclaimable(err)
-	after := f.cfg.Settle
+	after := f.cfg.ShortSettle
 	if why.Rejected {
 		after = 0
 	}
@@ -578,6 +620,6 @@ func (f *Finder) PutBack(file *File, seen disk.Stat, why Reason, err error) {
 		return
 	}
 	if putBacks := f.records.countPutBack(file.Name); putBacks >= maxPutBacks {
-		file.due = time.Now().Add(reclaimPause * f.cfg.Grace)
+		file.due = time.Now().Add(reclaimPause * f.cfg.ShortGrace())
 	}
 }

@@ -277,10 +277,10 @@ func (f *Finder) intervalOf(file *File) time.Duration {
 	return Interval(file.Stat.Size)
 }
 
-// mayTakeUnsettled reports whether a file may be taken while it keeps changing. With Quiet or a longer settle time, the
+// mayTakeUnsettled reports whether a file may be taken while it keeps changing. With Quiet or a long ShortSettle, the
 // operator has stated that such a file is unfinished. On Windows, the checks would obstruct the file's program.
 func (ck *checker) mayTakeUnsettled(file *File) bool {
-	hasDefaultRule := ck.cfg.Ready == Auto && ck.cfg.Grace <= defaultSettle
+	hasDefaultRule := ck.cfg.Ready == Auto && ck.cfg.ShortGrace() <= defaultSettle
 	if ck.cfg.Kept == nil || !hasDefaultRule || ck.lacksCloseEvents {
 		return false
 	}

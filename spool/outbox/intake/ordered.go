@@ -246,6 +246,7 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 		o.head = &File{Name: c.name, Stat: st, since: c.since, movedIn: c.kind == renamedIn}
 		if c.kind == listed {
 			o.head.credit = f.checker.ageOf(o.head)
+			o.head.isHurried = f.mayBeRenamed(o.head, false)
 		}
 		if o.pass != nil {
 			o.head = cmp.Or(o.pass.readAhead[c.name], o.head)
@@ -254,7 +255,8 @@ func (f *Finder) checkHeadReady(r *findState, st disk.Stat, to []Recipient) (rea
 	}
 	file := o.head
 	file.To = to
-	if file.movedIn && f.cfg.Ready.ChecksWriters() && time.Since(c.since) < f.cfg.Grace {
+	file.isHurried = file.isHurried || f.shouldHurry(file)
+	if file.movedIn && f.cfg.Ready.ChecksWriters() && time.Since(c.since) < f.cfg.ShortGrace() {
 		if state, _ := f.checker.writerOf(file); state == writing { // the claim reports any error
 			f.leaveInPlace(r, c.name, st, HasWriter)
 			return nil, f.checker.shortPause() // its writer may be about to close it

@@ -22,7 +22,7 @@ const (
 	maxCheckPause = time.Second
 	// maxPutBacks is the number of consecutive put-backs after which a file is stuck.
 	maxPutBacks = 3
-	// reclaimPause is the pause before such a file is claimed again, as a multiple of Grace.
+	// reclaimPause is the pause before such a file is claimed again, as a multiple of Config.ShortGrace.
 	reclaimPause = 10
 	// renameTimeout is how long a file may wait unchanged to be renamed before it is stuck.
 	renameTimeout = 10 * time.Minute
@@ -233,6 +233,9 @@ func fallbackRemedy(feature string) string {
 func (ck *checker) checkSettled(file *File, settle time.Duration, now time.Time) (why Reason, after time.Duration) {
 	if on := ck.volumeOf(file.Name, file.Stat); on.Kind == disk.SMB && !file.movedIn {
 		return ck.checkOnSMB(file, on, now)
+	}
+	if file.isHurried { // a file with unknown writers still waits for SettleUnseen
+		settle = min(settle, ck.cfg.ShortSettle)
 	}
 	if left := file.remaining(settle, now); left > 0 {
 		if ck.opens.state(file.Name) == writing {

@@ -13,7 +13,7 @@ import (
 
 // addNewDir watches a new directory and queues an event for each entry, because files may have
 // arrived before the watch existed. Subdirectories are queued in the same way.
-func (f *Finder) addNewDir(r *findState, dir string) {
+func (f *Finder) addNewDir(r *findState, dir string, isRenamedIn bool) {
 	if f.cfg.Excludes(dir, true) || f.isOwn(dir) {
 		return
 	}
@@ -36,6 +36,9 @@ func (f *Finder) addNewDir(r *findState, dir string) {
 			name += "/"
 		}
 		f.events.add(name, false)
+		if len(f.inNewDir) < f.cfg.Bounds.Events {
+			f.inNewDir[name] = isRenamedIn
+		}
 		return nil
 	})
 }
@@ -114,7 +117,7 @@ func (f *Finder) observeNewDir(r *findState, name string) {
 		f.checkpoints.markDone(name) // a pass may have left it to this event
 		return
 	}
-	f.observe(r, &File{Name: name, since: time.Now()}, disk.Stat{}, Settling, f.cfg.Grace)
+	f.observe(r, &File{Name: name, since: time.Now()}, disk.Stat{}, Settling, f.cfg.ShortGrace())
 }
 
 // isUnfilled reports false for an unreadable directory, which the pass reports.

@@ -25,7 +25,7 @@ collectors: [ { cluster: c, address: %[2]s, spool: '%[1]s/` + inboxDir + `'%[4]s
 	siteConfig = `name: site
 data_dir: '%[1]s/site'
 network: { servers: [ 'https://%[2]s:10088' ], token_file: '%[1]s/token', tunnel: %[3]t }
-uploaders: [ { spool: '%[1]s/` + outboxDir + `', nexthop: [ { match: '', cluster: c } ] } ]
+uploaders: [ { spool: '%[1]s/` + outboxDir + `', settle: 1s, nexthop: [ { match: '', cluster: c } ] } ]
 `
 )
 

@@ -31,7 +31,7 @@ data_dir: data-uploader
 http: 127.0.0.1:%[1]d
 log_level: warn
 network: { static: static.yaml }
-uploaders: [ { name: outbox, spool: outbox, ordered: %[4]t, nexthop: [ { match: '', cluster: inbox } ] } ]
+uploaders: [ { name: outbox, spool: outbox, ordered: %[4]t, settle: 1s, nexthop: [ { match: '', cluster: inbox } ] } ]
 `,
 	"collector.yaml": `name: collector
 data_dir: data-collector

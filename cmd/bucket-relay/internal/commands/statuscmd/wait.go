@@ -38,6 +38,10 @@ delivered. Delivered means that every inbox has confirmed the file. Files that
 appear after the scan are not awaited. Without a directory, the command covers
 all outboxes and copied directories of the node.
 
+A file that was written in place normally leaves when it has been unchanged for
+10s. The command shortens that default to a second, if the node can see that the
+file is closed.
+
 The node asks each inbox with replace or tree whether it is new or has returned
 to a snapshot, and awaits its refill. If such an inbox is off and no file is to
 go, the command succeeds and says that it could not ask.
