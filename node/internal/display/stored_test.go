@@ -57,4 +57,3 @@ func TestTargetKeepsANameThatOnlyItsNodeKnows(t *testing.T) {
 		t.Errorf("got %+v", spools[0].Targets[0])
 	}
 }
-
