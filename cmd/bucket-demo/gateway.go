@@ -75,7 +75,6 @@ func (g *gateway) add(r *relay, unit time.Duration) error {
 		Dir:     r.outbox(),
 		Unit:    unit,
 		Prefix:  "load-" + r.name + "-",
-		Journal: true,
 		OnError: func(err error) { g.log.Warn("cannot write file; will retry", "node", r.name, "err", err) },
 	})
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 func BenchmarkPut(b *testing.B) {
 	for _, journal := range []bool{false, true} {
 		b.Run(fmt.Sprintf("journal=%t", journal), func(b *testing.B) {
-			m, err := Open(Config{Dir: b.TempDir(), Unit: 100 * time.Millisecond, Journal: journal})
+			m, err := Open(Config{Dir: b.TempDir(), Unit: 100 * time.Millisecond, NoJournal: !journal})
 			if err != nil {
 				b.Fatal(err)
 			}

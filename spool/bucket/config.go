@@ -31,7 +31,7 @@ const (
 // not change after Open.
 type Config struct {
 	// Dir is the directory in which the files appear, usually an outbox. It must exist, and Open
-	// creates .bucket in it. Dir is optional only if Write is set and Journal is not.
+	// creates .bucket in it. Dir is optional if Write is set. A Maker without Dir has no journal.
 	Dir string
 	// Unit is the length of a slice, from 1ms to 24h. Default: 5s. The last slice of a day is
 	// shorter if a day is not a multiple of Unit.
@@ -49,12 +49,12 @@ type Config struct {
 	// called again later with the same name and content. A name can also recur with different
 	// content; see Maker.
 	Write func(name string, content []byte) error
-	// Journal makes entries survive a SIGKILL. Put writes each entry to the kernel before it
-	// returns, and the next Open with the same Dir and Prefix recovers unwritten entries. The
-	// journal is not synced, so a power cut or kernel crash loses the entries of unwritten slices.
-	// With Write, delivery is at-least-once: after a kill right after Write returns, the next Open
-	// writes the slice again.
+	// Journal requires the journal, so that a missing Dir is an error. A Maker with a Dir keeps
+	// the journal by default.
 	Journal bool
+	// NoJournal keeps the entries of unwritten slices only in memory, where a SIGKILL loses them.
+	// Put then works on a full disk, and makes no system call.
+	NoJournal bool
 	// MaxPending limits the bytes of unwritten entries in memory, counting 32 extra bytes per
 	// entry. Beyond the limit, Put returns ErrFull. Default: 64 MiB. Writing a slice needs
 	// additional memory for its content.
@@ -81,6 +81,9 @@ func (c Config) Validate() error {
 	case c.Journal:
 		problem("no directory: specify the directory for the journal")
 	}
+	if c.Journal && c.NoJournal {
+		problem("Journal contradicts NoJournal")
+	}
 	suffix := cmp.Or(c.Suffix, DefaultSuffix)
 	if err := spool.CheckName(c.Prefix + "0"); err != nil {
 		problem("prefix %q: %w", c.Prefix, err)
@@ -101,6 +104,7 @@ func (c Config) withDefaults() Config {
 	c.Unit = cmp.Or(c.Unit, DefaultUnit)
 	c.Suffix = cmp.Or(c.Suffix, DefaultSuffix)
 	c.MaxPending = cmp.Or(c.MaxPending, DefaultMaxPending)
+	c.Journal = c.Dir != "" && !c.NoJournal
 	if c.Encode == nil {
 		c.Encode = joinEntries
 	}

@@ -4,8 +4,13 @@
 // the files.
 //
 // A file appears in the directory atomically, complete and durable, and never replaces another
-// file. If a write fails, the Maker keeps the entries and retries. With [Config.Journal], entries
-// also survive SIGKILL, and each entry appears in exactly one file.
+// file. If a write fails, the Maker keeps the entries and retries.
+//
+// Entries survive SIGKILL, and each entry appears in exactly one file. Put writes the entry to a
+// journal before it returns, and the next [Open] with the same Dir and Prefix recovers unwritten
+// entries. The journal is not synced, so a power cut or kernel crash loses the entries of unwritten
+// slices. With [Config.Write], delivery is at-least-once: after a kill right after Write returns,
+// the next Open writes the slice again.
 //
 // The package does not inspect or compress entries, and never removes a published file.
 //

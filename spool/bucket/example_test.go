@@ -23,7 +23,6 @@ func Example() {
 		Dir:     outbox,
 		Unit:    24 * time.Hour, // usually 5s; this example needs a single file
 		Prefix:  "events-",
-		Journal: true,
 		OnError: func(err error) { log.Print(err) },
 	})
 	if err != nil {

@@ -68,7 +68,7 @@ func TestAnyChangeMayFail(t *testing.T) {
 			t.Run(fmt.Sprintf("journal=%t,more=%d", journal, more), func(t *testing.T) {
 				everyChange(t, func(t *testing.T, d *disktest.Disk, n int) int {
 					dir := disktest.MemDir(t)
-					cfg := Config{Dir: dir, Unit: time.Second, Journal: journal, open: d.Open}
+					cfg := Config{Dir: dir, Unit: time.Second, NoJournal: !journal, open: d.Open}
 					d.FailAt(n, syscall.ENOSPC, more)
 					m, err := Open(cfg)
 					for err != nil { // each attempt uses up an injected failure
@@ -115,7 +115,7 @@ func TestAnyChangeMayFailAtClose(t *testing.T) {
 			t.Run(fmt.Sprintf("journal=%t,%d", journal, n), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					dir, d := disktest.MemDir(t), disktest.New(t)
-					cfg := Config{Dir: dir, Journal: journal, open: d.Open}
+					cfg := Config{Dir: dir, NoJournal: !journal, open: d.Open}
 					m := mustOpen(t, cfg)
 					mustPut(t, m, "a", "b")
 					d.FailAt(n, errDisk)
@@ -139,7 +139,7 @@ func TestAnyChangeMayFailAtClose(t *testing.T) {
 func TestKilledAtAnyChange(t *testing.T) {
 	everyChange(t, func(t *testing.T, d *disktest.Disk, n int) (changes int) {
 		dir := disktest.MemDir(t)
-		cfg := Config{Dir: dir, Unit: time.Second, Journal: true, open: d.Open}
+		cfg := Config{Dir: dir, Unit: time.Second, open: d.Open}
 		var accepted []string
 		for run, kill := range []int{n, n%13 + 1, 10_000} { // the second kill hits the recovery, at a varying step
 			d.FailAt(kill, disktest.ErrPowerCut)
@@ -176,7 +176,7 @@ func TestFilesAreDurableAfterClose(t *testing.T) {
 func TestOrderOfDiskOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := disktest.New(t)
-		m := mustOpen(t, Config{Dir: disktest.MemDir(t), Journal: true, open: d.Open})
+		m := mustOpen(t, Config{Dir: disktest.MemDir(t), open: d.Open})
 		d.Reset()
 		mustPut(t, m, "a")
 		mustClose(t, m)
@@ -201,7 +201,7 @@ func TestOrderOfDiskOperations(t *testing.T) {
 func TestPutFailsWhenTheJournalCannotBeWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
-		cfg := Config{Dir: dir, Journal: true, open: d.Open}
+		cfg := Config{Dir: dir, open: d.Open}
 		m := mustOpen(t, cfg)
 		mustPut(t, m, "before")
 		d.FailWhen(func(op disktest.Op) error {
@@ -268,7 +268,7 @@ func TestWriteIsNotRepeatedWhenTheJournalCannotBeRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
 		var got []string
-		cfg := Config{Dir: dir, Journal: true, open: d.Open, Write: func(name string, content []byte) error {
+		cfg := Config{Dir: dir, open: d.Open, Write: func(name string, content []byte) error {
 			got = append(got, name+" "+string(content))
 			return nil
 		}}
@@ -338,7 +338,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 		}
 		return nil
 	})
-	m := mustOpen(t, Config{Dir: dir, open: d.Open})
+	m := mustOpen(t, Config{Dir: dir, NoJournal: true, open: d.Open})
 	mustPut(t, m, "a")
 	if err := m.Close(); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("close: %v", err)
@@ -350,7 +350,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 func TestNoFileForASliceWithoutEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := disktest.MemDir(t), disktest.New(t)
-		m := mustOpen(t, Config{Dir: dir, Journal: true, open: d.Open, Encode: func(entries [][]byte) ([]byte, error) {
+		m := mustOpen(t, Config{Dir: dir, open: d.Open, Encode: func(entries [][]byte) ([]byte, error) {
 			if len(entries) == 0 {
 				t.Error("Encode was called without entries")
 			}

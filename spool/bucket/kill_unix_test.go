@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 
 // child puts numbered entries until it is killed, and prints each once it is acknowledged.
 func child(dir string) error {
-	m, err := Open(Config{Dir: dir, Unit: 2 * time.Millisecond, Journal: true})
+	m, err := Open(Config{Dir: dir, Unit: 2 * time.Millisecond})
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func Open(cfg Config) (*Maker, error) {
 	}
 	m := &Maker{cfg: cfg.withDefaults(), timer: time.NewTimer(0), spaceFreed: make(chan struct{})}
 	m.close = sync.OnceValue(m.closeOnce)
-	if cfg.Write == nil || cfg.Journal {
+	if cfg.Write == nil || m.cfg.Journal {
 		if err := m.openStage(); err != nil {
 			return nil, spool.ErrorAt("open", filepath.Clean(cfg.Dir), errors.Join(err, m.unlock()))
 		}
@@ -74,7 +74,7 @@ func Open(cfg Config) (*Maker, error) {
 	return m, nil
 }
 
-// Put adds a copy of entry, which may be empty. With Journal, a nil error means that the entry
+// Put adds a copy of entry, which may be empty. With a journal, a nil error means that the entry
 // survives a SIGKILL. Put blocks only for the write to the journal.
 //
 // Errors: ErrFull, ErrTooLarge, ErrClosed, or an error from writing the journal. After an error the
@@ -216,7 +216,7 @@ func (m *Maker) removeWritten(s *slice) {
 }
 
 // Close ends the current slice and makes one last attempt to write all waiting slices. The error
-// describes what could not be written and why. With Journal, the next Open recovers those entries.
+// describes what could not be written and why. With a journal, the next Open recovers those entries.
 // Without it, they are lost. If the only error is ErrUnsynced, everything is published. Later calls
 // return the same error.
 func (m *Maker) Close() error { return m.close() }

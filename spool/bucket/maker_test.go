@@ -59,7 +59,7 @@ func TestTakenNameIsNeverReplaced(t *testing.T) {
 func TestClockSetBackBeginsAnotherSlice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		m := mustOpen(t, Config{Dir: dir})
+		m := mustOpen(t, Config{Dir: dir, NoJournal: true}) // its name would keep the real slot
 		mustPut(t, m, "before")
 		m.mu.Lock()
 		m.current.slot = slot{10957, 720} // an hour later
@@ -255,7 +255,7 @@ func TestOpenErrors(t *testing.T) {
 		})
 	}
 	mustOpen(t, Config{Dir: dir, Prefix: "other"})
-	mustOpen(t, Config{Dir: dir, Write: func(string, []byte) error { return nil }}) // needs no lock
+	mustOpen(t, Config{Dir: dir, NoJournal: true, Write: func(string, []byte) error { return nil }}) // needs no lock
 }
 
 func TestValidateReportsAllErrors(t *testing.T) {
@@ -268,6 +268,7 @@ func TestValidateReportsAllErrors(t *testing.T) {
 		"a long unit":               {Dir: "x", Unit: 24*time.Hour + 1},
 		"a negative unit":           {Dir: "x", Unit: -1},
 		"a journal without Dir":     {Write: write, Journal: true},
+		"a journal and none":        {Dir: "d", Journal: true, NoJournal: true},
 		"a long name":               {Dir: "x", Prefix: strings.Repeat("p", 217)},
 		"a very long name":          {Dir: "x", Suffix: strings.Repeat("s", 300)},
 		"a control character":       {Dir: "x", Suffix: "\n"},
@@ -287,7 +288,7 @@ func TestValidateReportsAllErrors(t *testing.T) {
 
 func TestConcurrentPutsAreAllWritten(t *testing.T) {
 	dir := t.TempDir()
-	m := mustOpen(t, Config{Dir: dir, Unit: time.Millisecond, Journal: true})
+	m := mustOpen(t, Config{Dir: dir, Unit: time.Millisecond})
 	var all []string
 	var wg sync.WaitGroup
 	for g := range 8 {

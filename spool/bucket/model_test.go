@@ -54,7 +54,7 @@ func TestEachEntryIsWrittenOnceUnderRandomFaults(t *testing.T) {
 		rapid.Check(struct{ testing.TB }{t}, func(rt *rapid.T) {
 			dir := disktest.MemDir(t)
 			w := &model{t: t, rt: rt, disk: disktest.New(t)}
-			w.cfg = Config{Dir: dir, Unit: time.Second, Journal: true, MaxPending: 1000, open: w.disk.Open}
+			w.cfg = Config{Dir: dir, Unit: time.Second, MaxPending: 1000, open: w.disk.Open}
 			w.open()
 			defer func() { _ = w.m.Close() }()
 			kinds := []string{"create .whole", "create .journal", "write .whole", "write .journal", "sync", "rename .whole", "dirsync", "remove"}

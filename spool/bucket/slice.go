@@ -19,7 +19,7 @@ type slice struct {
 	slot    slot
 	seq     uint64        // orders slices, and distinguishes those with the same slot
 	bytes   int64         // its part of Maker.pending
-	journal disk.File     // open while the slice receives entries; nil without Config.Journal
+	journal disk.File     // open while the slice receives entries; nil without a journal
 	due     time.Time     // next write: at the end of the slot, or after the backoff
 	backoff retry.Backoff // of its failed writes
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -92,7 +93,7 @@ func awaitJournal(t *testing.T, dir, text string) {
 func TestBucketWritesTheLastSliceOnASignal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h")
 	mustWrite(t, in, "first\n")
 	awaitJournal(t, dir, "first")
 	mustWrite(t, in, strings.Repeat("in the pipe\n", 5000)+"half")
@@ -102,12 +103,34 @@ func TestBucketWritesTheLastSliceOnASignal(t *testing.T) {
 	}
 }
 
+// The kernel and the shell may each send SIGHUP when a terminal closes.
+func TestBucketWritesTheLastSliceWhenItsTerminalCloses(t *testing.T) {
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // the command would inherit an ignored signal
+	}
+	t.Parallel()
+	dir := t.TempDir()
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h")
+	mustWrite(t, in, "first\n")
+	awaitJournal(t, dir, "first")
+	mustWrite(t, in, "second\nthird\n")
+	for range 2 {
+		if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+	}
+	code := p.awaitEnd(waitLimit).ExitCode()
+	if got := buckets(t, dir); got != "first\nsecond\nthird\n" || code != 0 {
+		t.Errorf("exit code %d, written: %q", code, got)
+	}
+}
+
 // If the command and its writer are suspended for longer than the grace period, the last lines may
 // have only just arrived. The command must still read them.
 func TestBucketSuspendedAfterASignalRestartsItsWait(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h")
 	mustWrite(t, in, "first\n")
 	awaitJournal(t, dir, "first")
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGSTOP} {
@@ -129,14 +152,14 @@ func TestBucketSuspendedAfterASignalRestartsItsWait(t *testing.T) {
 func TestKilledBucketResumesFromItsJournal(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h")
 	mustWrite(t, in, "one\ntwo\n")
 	awaitJournal(t, dir, "two")
 	p.kill()
 	if got := buckets(t, dir); got != "" {
 		t.Fatalf("a bucket was written before its time slot ended: %q", got)
 	}
-	p, in = startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	p, in = startBucket(t, "--spool", dir, "--unit", "24h")
 	nodetest.Within(t, waitLimit, "the lines from the journal", func() (bool, string) {
 		got := buckets(t, dir)
 		return got == "one\ntwo\n", got
@@ -157,7 +180,7 @@ func TestBucketStopsReadingWhileNothingCanBeWritten(t *testing.T) {
 	t.Parallel()
 	const line, lines = 1_000_000, 120 // fmt's maximum width
 	dir := t.TempDir()
-	p, in := startBucket(t, "--spool", dir, "--unit", "1s")
+	p, in := startBucket(t, "--spool", dir, "--unit", "1s", "--journal=false")
 	stage, aside := filepath.Join(dir, ".bucket", "="), filepath.Join(dir, ".bucket", "aside")
 	nodetest.Within(t, waitLimit, "the lock file", func() (bool, string) {
 		_, err := os.Stat(filepath.Join(stage, "lock"))
@@ -231,7 +254,7 @@ func TestBucketEndsSoonAfterASignal(t *testing.T) {
 // command may have been right to assume the end of its input.
 func signalBucketDuringInput(t *testing.T) (conclusive bool) {
 	dir := t.TempDir()
-	p, in := startBucket(t, "--spool", dir, "--unit", "24h", "--journal")
+	p, in := startBucket(t, "--spool", dir, "--unit", "24h")
 	mustWrite(t, in, "a\n")
 	awaitJournal(t, dir, "a")
 	paused := make(chan bool, 1)

@@ -34,6 +34,12 @@ func FillBuckets(ctx context.Context, cfg bucket.Config, in io.Reader) error {
 	if err != nil {
 		return err
 	}
+	// SIGHUP counts only as a first signal, because the kernel and the shell may both send it for one closed terminal.
+	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		var release func()
+		ctx, release = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer release()
+	}
 	signaled, restore := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer restore()
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))

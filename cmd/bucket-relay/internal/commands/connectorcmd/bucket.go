@@ -31,36 +31,36 @@ interval without lines creates no file. Existing files are never overwritten: if
 the name is in use, as after a restart, ~2 is inserted before the suffix.
 
 Each file appears complete and durable at the end of its interval, and each line
-ends with a newline. Until then, the lines are in memory, and kill -9 loses
-them. With --journal, they are also kept in the subdirectory .bucket/ and are
-recovered by the next run with the same --prefix. A power failure loses them
-even with --journal.
+ends with a newline. Until then, the lines are in a journal in the subdirectory
+.bucket/. After kill -9, the next run with the same --prefix recovers them. A
+power failure loses them.
 
-At the end of the input, the last file is written immediately. After SIGTERM or
-SIGINT, the command first reads for up to one more second. If input is still
-arriving then, the rest is not written, and the exit code is 1. A second signal
-terminates the command immediately.
+At the end of the input, the last file is written immediately. After SIGTERM,
+SIGHUP or SIGINT, the command first reads for up to one more second. If input is
+still arriving then, the rest is not written, and the exit code is 1. A further
+SIGTERM or SIGINT terminates the command immediately.
 
-If a file cannot be written, the command prints the error and retries. It
-buffers up to 64 MiB and then stops reading, which blocks the writing program
-instead of dropping lines. Only lines longer than 16 MiB are skipped, and their
-numbers are printed. The exit code is 1 if a line was skipped or could not be
-written.`,
+If a file cannot be written, the command prints the error and retries. It stops
+reading when 64 MiB wait or the journal cannot be written, which blocks the
+writing program instead of dropping lines. Only lines longer than 16 MiB are
+skipped, and their numbers are printed. The exit code is 1 if a line was skipped
+or could not be written.`,
 		Example: `  date | bucket-relay bucket --unit 1m --spool /srv/A --suffix .txt
-  tail -F app.log | bucket-relay bucket --spool /srv/A --unit 1s --prefix app- --journal`,
+  tail -F app.log | bucket-relay bucket --spool /srv/A --unit 1s --prefix app-`,
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&cfg.Dir, "spool", "", "existing directory to write the files to (required)")
 	cli.DurationVar(cmd, &cfg.Unit, "unit", bucket.DefaultUnit, "length of an interval, from 1ms to 24h")
 	cmd.Flags().StringVar(&cfg.Prefix, "prefix", "", "file name prefix; must differ for each process that writes to the directory")
 	cmd.Flags().StringVar(&cfg.Suffix, "suffix", bucket.DefaultSuffix, "file name suffix")
-	cmd.Flags().BoolVar(&cfg.Journal, "journal", false, "keep buffered lines on disk, so that they survive kill -9")
+	journal := cmd.Flags().Bool("journal", true, "keep buffered lines on disk; with --journal=false, kill -9 loses them")
 	cli.CompleteFlag(cmd, "spool", cli.Directories)
 	cli.NoCompletion(cmd, "unit", "prefix", "suffix")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := checkBucket(cfg); err != nil {
 			return cli.Usage(err)
 		}
+		cfg.NoJournal = !*journal
 		cfg.OnError = errorPrinter(cmd.ErrOrStderr(), "bucket")
 		return lines.FillBuckets(cmd.Context(), cfg, cmd.InOrStdin())
 	}
