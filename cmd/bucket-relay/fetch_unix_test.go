@@ -48,10 +48,12 @@ func TestFetchOnce(t *testing.T) {
 	if err := os.Remove(filepath.Join(out, "a.csv")); err != nil {
 		t.Fatal(err)
 	}
-	step(0, `^moved a.csv to done on the server\n$`, `1 removed from the server`, "--once", "--exclude", "*.txt", "--move-to", "done")
+	step(0, `^$`, `1 kept on the server for --remove-after`, "--once", "--exclude", "*.txt", "--move-to", "done")
+	step(2, `^$`, `--remove-after applies only`, "--once", "--remove-after", "0")
+	step(0, `^moved a.csv to done on the server\n$`, `1 removed from the server`, "--once", "--exclude", "*.txt", "--move-to", "done", "--remove-after", "0")
 	s.Put(t, "bad\x1b[2J\nname", "4")
 	step(3, `(?m)^\{"name":"b.txt","outcome":"fetched","size":3,"modified":"[^"]+","published_as":"b.txt"\}$`,
-		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done")
+		`^bad\\[xu]0*1b\[2J\\nname: .*control character.*\n1 file fetched \(3 B\), 1 kept on the server until delivery, 1 failed in`, "--once", "--json", "--subdirectories", "--move-to", "done", "--remove-after", "0")
 }
 
 // One process runs the node and a fetcher, from the first delivery until the fetcher is retired.
@@ -66,7 +68,7 @@ func TestNodeReportsItsFetchers(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 	wg.Go(func() {
-		run(ctx, fetchFromSFTP(s, out, "--every", "1s", "--delete"), streams{nil, io.Discard, io.Discard})
+		run(ctx, fetchFromSFTP(s, out, "--every", "1s", "--delete", "--remove-after", "0"), streams{nil, io.Discard, io.Discard})
 	})
 	address, inbox := startOrdersNode(t, fmt.Sprintf("uploaders: [ { name: acme, spool: %s, ready: rename, nexthop: [ { match: '', cluster: orders } ] } ]", out))
 	nodetest.Eventually(t, "the removal", func() (bool, string) { return len(s.Files(t)) == 0, fmt.Sprint(s.Files(t)) })

@@ -108,6 +108,11 @@ func fetcherIssues(subject health.Subject, path string, f fetch.Fetcher) (all []
 	if c := notReadyCondition(f, retire); !c.OK() {
 		add("not-ready", f.NotReady.Count, c)
 	}
+	if partial := f.Partial; time.Since(partial.Since) < fetch.PartialNotice {
+		c := spool.Waiting(spool.CodeFetch, fmt.Sprintf("has delivered a part of %s: %s", examples(partial), partial.Reason), partial.Remedy)
+		c.Since = partial.Since
+		add("partial", partial.Count, c)
+	}
 	return all
 }
 

@@ -61,6 +61,7 @@ func TestUnfinishedWorkOfAFetcherAges(t *testing.T) {
 		"a round hangs":                {fetch.Fetcher{IsRunning: true, LastProgress: older}, spool.StatusStuck},
 		"every run is killed":          {fetch.Fetcher{Status: fetch.Status{Starts: 2, FirstStart: older}}, spool.StatusStuck},
 		"a run follows a killed one":   {fetch.Fetcher{IsRunning: true, Status: fetch.Status{Starts: 2, FirstStart: older}}, spool.StatusOK},
+		"a part was delivered":         {fetch.Fetcher{Status: fetch.Status{Partial: left}}, spool.StatusWaiting},
 		"many rounds leave a file":     {fetch.Fetcher{IsRunning: true, Status: fetch.Status{NotReady: left, LastRound: now}}, spool.StatusStuck},
 		"a daily round leaves a file":  {fetch.Fetcher{IsRunning: true, Status: fetch.Status{NotReady: left, LastRound: older}}, spool.StatusWaiting},
 		"a daily run leaves a file":    {fetch.Fetcher{Status: fetch.Status{NotReady: left, LastRound: older, Due: now.Add(time.Hour)}}, spool.StatusWaiting},

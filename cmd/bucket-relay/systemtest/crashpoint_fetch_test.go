@@ -4,7 +4,6 @@ package systemtest
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -31,7 +30,11 @@ func TestEveryCrashPointOfFetch(t *testing.T) {
 				if armed == "" && len(taken) == 0 && kills == 0 && point != "F6.removed" {
 					continue // only a removal needs an earlier run
 				}
-				cmd := crashingFetch(t, server, out, armed, fmt.Sprint("--delete=", len(taken) == len(files)))
+				var flags []string
+				if len(taken) == len(files) {
+					flags = []string{"--delete", "--remove-after", "0"}
+				}
+				cmd := crashingFetch(t, server, out, armed, flags...)
 				if output, err := cmd.CombinedOutput(); strings.Contains(string(output), "crash point") {
 					kills++
 				} else if err != nil {

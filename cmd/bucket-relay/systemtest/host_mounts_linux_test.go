@@ -19,7 +19,7 @@ func TestConnectorsRejectADiskThatTheHostHasUnmounted(t *testing.T) {
 	nodetest.MustWrite(t, table, "1 1 999:999 / / rw - ext4 /dev/other rw\n")
 	nodetest.MustWrite(t, filepath.Join(in, "a"), "1")
 	server.Put(t, "a", "1")
-	fetch, program := crashingFetch(t, server, t.TempDir(), "", "--delete"), relayBinary(t)
+	fetch, program := crashingFetch(t, server, t.TempDir(), "", "--delete", "--remove-after", "0"), relayBinary(t)
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	for _, cmd := range []*exec.Cmd{

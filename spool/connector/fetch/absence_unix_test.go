@@ -161,6 +161,7 @@ func TestEqualMessageAfterAnInterruptedRoundIsFetched(t *testing.T) {
 					var modified time.Time
 					stopBehindSlowFile(w, m, func() { modified = w.clock.Add(-time.Second) })
 					w.cfg.Delete, w.cfg.Settle = deletes, 0 // one listing for each round
+					w.cfg.RemoveAfter = DefaultRemoveAfter
 					publishEarlier(w)
 					w.mustOnce()
 					w.wantOutbox("a", "1", "b", "2", "c", large(100))

@@ -21,9 +21,11 @@ import (
 const (
 	DefaultParallel = 4
 	DefaultSettle   = 5 * time.Second
-	// DefaultRemovingSettle applies with Delete or MoveTo, where no complete version follows an upload that was fetched
-	// during a pause. With maxLinger, a run that cron starts every minute still ends before the next.
+	// DefaultRemovingSettle applies with Delete or MoveTo, where a file is expected to be final, and a part of it is a
+	// fault. With maxLinger, a run that cron starts every minute still ends before the next.
 	DefaultRemovingSettle = 45 * time.Second
+	// DefaultRemoveAfter outlasts the stall of an upload that can still continue.
+	DefaultRemoveAfter = time.Hour
 )
 
 // maxParallel bounds Config.Parallel.
@@ -60,6 +62,9 @@ type Config struct {
 	// directory instead; see remote.Source.Move.
 	Delete bool
 	MoveTo string
+	// RemoveAfter is how long a file on an SFTP server must be unchanged after its download before it is deleted or
+	// moved. It does not apply to a file with a done file that is not older.
+	RemoveAfter time.Duration
 
 	// OnStart, if set, is called once the source's directory in the outbox is locked.
 	OnStart func()
@@ -92,6 +97,9 @@ func (c Config) Validate() error {
 	}
 	if c.Settle < 0 {
 		problem("--settle cannot be negative")
+	}
+	if c.RemoveAfter < 0 {
+		problem("--remove-after cannot be negative")
 	}
 	if c.DoneSuffix != "" && (spool.CheckName("a"+c.DoneSuffix) != nil || strings.ContainsAny(c.DoneSuffix, "*{")) {
 		problem("--done-file %q must be the text that the partner appends to a file's name, such as .done", c.DoneSuffix)

@@ -23,7 +23,8 @@
 //     finished. absence.go decides which records still apply.
 //  2. Compare the staged files of earlier rounds with the listing (stage.go).
 //  3. Download the ready files in parallel (transfer.go, download.go), and publish them oldest first (publish.go).
-//  4. Delete or move the remote files whose local file has left the outbox (remove.go).
+//  4. Delete or move the remote files whose local file has left the outbox (remove.go), unless their upload may
+//     have stalled (stalled.go).
 //  5. After downloads over SFTP, list again to find out which files have outlived them (absence.go).
 //
 // A failure of one file is reported, and the next round tries again (failures.go). Any other failure ends the round.

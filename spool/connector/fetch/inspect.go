@@ -74,6 +74,7 @@ func DryRun(ctx context.Context, cfg Config) (_ Summary, err error) {
 	var delivered []*record
 	if f.cfg.removes() {
 		f.reportUnremovable()
+		f.countRecent()
 		delivered, f.summary.Kept, err = f.removable(root)
 	}
 	for _, r := range delivered {

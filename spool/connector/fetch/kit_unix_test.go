@@ -161,6 +161,12 @@ func (p *partner) Read(ctx context.Context, v remote.Version, have *io.SectionRe
 
 func (p *partner) Remove(ctx context.Context, v remote.Version) error { return p.Move(ctx, v, "") }
 
+func (p *partner) Restore(_ context.Context, e remote.Entry) error {
+	p.files[e.Former] = p.files[e.Name]
+	delete(p.files, e.Name)
+	return nil
+}
+
 func (p *partner) Move(_ context.Context, v remote.Version, dir string) error {
 	if p.onRemove != nil {
 		if err := p.onRemove(v.Name); err != nil {

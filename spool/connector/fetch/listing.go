@@ -22,6 +22,7 @@ type listing struct {
 	fresh      map[string]candidate      // the selected files whose version is not recorded
 	doneFiles  map[string]remote.Version // by the name of the file that they declare complete
 	left       map[string]leftFile       // the other selected files whose version is not recorded
+	setAside   []remote.Entry            // the selected files that an interrupted removal has left
 	unselected string                    // an example of a file that --match or --exclude leaves out
 	isPartial  bool                      // a subdirectory could not be listed
 	isStrict   bool                      // see record.covers
@@ -100,6 +101,10 @@ func (f *fetcher) list(ctx context.Context) error {
 func (f *fetcher) addEntry(l *listing, e remote.Entry, now time.Time) {
 	if e.Kind == remote.Unlisted {
 		f.fail(e.Version, e.Problem)
+		return
+	}
+	if e.Kind == remote.SetAside {
+		f.addSetAside(l, e)
 		return
 	}
 	if name, ok := strings.CutSuffix(e.Name, f.cfg.DoneSuffix); ok && f.cfg.DoneSuffix != "" {

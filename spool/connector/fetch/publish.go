@@ -56,6 +56,7 @@ func (f *fetcher) publishBatch(files []dueFile) error {
 			file.versionListed = f.listing.number
 		}
 		file.mayBeMessage = f.cfg.mayBeMailbox()
+		f.reportIfGrown(file.Version)
 		f.ledger.set(file.record)
 	}
 	if err := f.ledger.commit(); err != nil {

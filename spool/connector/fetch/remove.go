@@ -17,12 +17,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
-// removable returns the records whose remote file may be removed, oldest first. The last listing has shown
-// exactly their version, and their local file has left the outbox. kept counts the files that are still in the outbox.
+// removable returns the records whose remote file may be removed, oldest first. The last listing has shown exactly
+// their version, it is not recent, and their local file has left the outbox. kept counts those that are still in the outbox.
 func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err error) {
 	var names []string
 	for _, r := range f.ledger.records {
-		if r.state == published && r.shift == 0 && r.versionListed == f.listing.number {
+		if f.isListedAsFetched(r) && !f.isRecent(r) {
 			records = append(records, r)
 			names = append(names, r.as)
 		}
@@ -42,10 +42,18 @@ func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err e
 	return records, len(names) - len(records), nil
 }
 
+// isListedAsFetched reports whether the last listing has shown exactly the version that was published.
+func (f *fetcher) isListedAsFetched(r *record) bool {
+	return r.state == published && r.shift == 0 && r.versionListed == f.listing.number
+}
+
 // removeDelivered deletes or moves the remote files whose local file has left the outbox. No staged file is due.
 func (f *fetcher) removeDelivered(ctx context.Context) error {
 	if !f.cfg.removes() {
 		return nil
+	}
+	if err := f.restoreSetAside(ctx); err != nil {
+		return err
 	}
 	f.reportUnremovable()
 	records, kept, err := f.removable(f.store.Root)

@@ -3,6 +3,7 @@
 package fetch
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
 
 func TestRemoteFileStaysUntilItsCopyHasLeftTheOutbox(t *testing.T) {
@@ -30,6 +32,99 @@ func TestRemoteFileStaysUntilItsCopyHasLeftTheOutbox(t *testing.T) {
 		w.mustOnce()
 		w.wantReported(Deleted, "a")
 		w.wantRemote()
+	})
+}
+
+func TestStalledUploadIsFetchedAgainAndItsPartIsReported(t *testing.T) {
+	for _, moveTo := range []string{"", "done"} {
+		inWorld(t, func(w *world) {
+			w.cfg.Delete, w.cfg.MoveTo, w.cfg.RemoveAfter = moveTo == "", moveTo, DefaultRemoveAfter
+			fetchAndWait := func(content string) {
+				w.wantOutbox("a", content)
+				w.deliver()
+				w.pass(DefaultRemoveAfter - time.Minute)
+				if s := w.mustOnce(); s != (Summary{Recent: 1}) {
+					t.Errorf("before the hour has passed: %+v", s)
+				}
+				w.wantRemote("a")
+			}
+			w.putOld("a", "half", 1000*time.Hour) // an old time proves nothing
+			w.mustOnce()
+			fetchAndWait("half")
+			w.put("a", "half and half")
+			w.mustOnce()
+			w.wantReported(Partial, "a")
+			if got := w.mustFetcher().Partial; got.Count != 1 || got.Example != "a" {
+				t.Errorf("the status has %+v", got)
+			}
+			fetchAndWait("half and half")
+			w.pass(time.Minute)
+			if s := w.mustOnce(); s != (Summary{Removed: 1}) {
+				t.Errorf("after the hour: %+v", s)
+			}
+		})
+	}
+}
+
+func TestOnlyAFileThatMayBeUnfinishedStaysForAnHour(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(w *world)
+		removed int
+	}{
+		"S3":               {func(w *world) { w.etags = true }, 1},
+		"a queued message": {func(w *world) { w.queued = 2 }, 1},
+		"a done file":      {func(w *world) { w.cfg.DoneSuffix = ".done"; w.put("a.done", "") }, 1},
+		"an older done file": {func(w *world) {
+			w.cfg.DoneSuffix, w.cfg.AcceptOlderDoneFile = ".done", true
+			w.putOld("a.done", "", time.Hour)
+		}, 0},
+	} {
+		inWorld(t, func(w *world) {
+			w.cfg.Delete, w.cfg.RemoveAfter = true, DefaultRemoveAfter
+			w.put("a", "1")
+			c.prepare(w)
+			w.mustOnce()
+			w.wantOutbox("a", "1")
+			w.deliver()
+			if s := w.mustOnce(); s.Removed != c.removed {
+				t.Errorf("%s: %+v", name, s)
+			}
+		})
+	}
+}
+
+// renamingPartner is a partner on which an interrupted removal has left the file "aside".
+type renamingPartner struct{ *partner }
+
+func (p renamingPartner) List(ctx context.Context, enter func(string) bool, page func([]remote.Entry) error) error {
+	return p.partner.List(ctx, enter, func(entries []remote.Entry) error {
+		for i, e := range entries {
+			if e.Name == "aside" {
+				entries[i] = remote.Entry{Version: remote.Version{Name: e.Name}, Kind: remote.SetAside, Former: "a", Problem: errDenied}
+			}
+		}
+		return page(entries)
+	})
+}
+
+func TestInterruptedRemovalIsFinishedWithoutADuplicate(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.cfg.Source = renamingPartner{w.partner}
+		w.put("a", "1")
+		w.mustOnce()
+		w.deliver()
+		w.files["aside"] = w.files["a"]
+		delete(w.files, "a")
+		for range 3 {
+			w.mustOnce()
+			w.wantReported(Failed, "aside")
+		}
+		w.cfg.Delete = true
+		w.mustOnce()
+		w.wantRemote("a")
+		w.mustOnce()
+		w.wantRemote()
+		w.wantOutbox()
 	})
 }
 

@@ -251,6 +251,7 @@ func (f *fetcher) round(ctx context.Context) (err error) {
 	if err := f.confirmFetched(ctx); err != nil {
 		return err
 	}
+	f.countRecent()
 	if err := f.explainOutdated(ctx); err != nil {
 		return err
 	}
@@ -284,6 +285,7 @@ const (
 	Failed      Outcome = "failed"   // it could not be fetched or removed, and will be retried
 	Dead        Outcome = "dead"     // its download is a dead letter
 	Replaced    Outcome = "replaced" // its interrupted download is discarded, because an ordinary server has another version
+	Partial     Outcome = "partial"  // it has grown since this version was published
 	Deleted     Outcome = "deleted"  // on the server
 	Moved       Outcome = "moved"    // on the server
 	Skipped     Outcome = "skipped"  // it is recorded without being fetched
@@ -302,8 +304,8 @@ type Result struct {
 	// PublishedAs is the file's name in the outbox. It differs from Name if that name was in use.
 	PublishedAs string       `json:"published_as,omitempty"`
 	Cause       remote.Cause `json:"cause,omitempty"`  // of a failure
-	Why         string       `json:"why,omitempty"`    // of a failure, Dead or NotReady
-	Remedy      string       `json:"remedy,omitempty"` // of NotReady
+	Why         string       `json:"why,omitempty"`    // of a failure, Dead, Partial or NotReady
+	Remedy      string       `json:"remedy,omitempty"` // of Partial or NotReady
 	ID          string       `json:"id,omitempty"`     // of a dead letter
 }
 
@@ -323,5 +325,6 @@ type Summary struct {
 	Failed      int // files that could not be fetched or removed
 	NotReady    int // files that are still changing, lack their done file, or have a temporary name
 	Kept        int // files that stay on the server until they have left the outbox
+	Recent      int // other files that stay on the server, until they have been unchanged for Config.RemoveAfter
 	DeadLetters int // including the dead letters of earlier calls
 }

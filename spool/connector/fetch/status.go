@@ -30,6 +30,8 @@ type Status struct {
 	Blocked   Problem   `json:"blocked,omitzero"`   // what has blocked the last round
 	Failed    Files     `json:"failed,omitzero"`    // the files that could not be fetched or removed
 	NotReady  Files     `json:"not_ready,omitzero"` // the files that keep changing, lack their done file or have a temporary name
+	// Partial counts the files that have grown after their download, and describes the last. See PartialNotice.
+	Partial Files `json:"partial,omitzero"`
 	// Starts counts the processes that have started since a round last ended or made progress, and FirstStart is the
 	// start of the first. They reveal a fetcher that is killed in every round, for example by a time limit.
 	Starts     int       `json:"starts,omitempty"`
@@ -60,7 +62,7 @@ func problemOf(err error, since time.Time) Problem {
 func (s Status) fitted() Status {
 	texts := []*string{
 		&s.Source, &s.Blocked.Reason, &s.Blocked.Remedy, &s.Failed.Example, &s.Failed.Reason, &s.Failed.Remedy, &s.NotReady.Example,
-		&s.NotReady.Reason, &s.NotReady.Remedy,
+		&s.NotReady.Reason, &s.NotReady.Remedy, &s.Partial.Example, &s.Partial.Reason, &s.Partial.Remedy,
 	}
 	for maxBytes := spool.MaxPathBytes; ; maxBytes /= 2 {
 		for _, text := range texts {

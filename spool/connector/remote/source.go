@@ -11,7 +11,7 @@ import (
 )
 
 // Source is a directory on a server from which files are fetched. Its methods may be called
-// concurrently, and return soon after ctx ends. Only Remove and Move change the server.
+// concurrently, and return soon after ctx ends. Only Remove, Restore and Move change the server.
 //
 // An error is one of these:
 //
@@ -26,8 +26,11 @@ type Source interface {
 	Reader
 
 	// Remove deletes a file if v is its current version. Otherwise it returns ErrChanged or ErrGone.
-	// On a server without conditional requests, a change between the comparison and the request is missed.
+	// On a server without conditional requests, a change just before the request can be missed.
+	// Remove may first rename the file. If it is then interrupted, List shows the file with the kind SetAside.
 	Remove(ctx context.Context, v Version) error
+	// Restore gives a file of the kind SetAside its name back, or a numbered name if that is taken.
+	Restore(ctx context.Context, e Entry) error
 	// Move is like Remove, but keeps the file under its name below dir, which it creates if necessary. dir is
 	// relative to the Source's directory, or starts with a slash for the root of the server or bucket.
 	// Move replaces nothing: if the name is taken, it adds a suffix. It may be repeated after any error.
@@ -150,6 +153,8 @@ type Entry struct {
 	Kind    Kind
 	// Problem says why the entry cannot be fetched. It is nil if Kind is Regular.
 	Problem *Failure
+	// Former is the name that a file of kind SetAside had.
+	Former string
 }
 
 // Kind says whether an Entry can be fetched.
@@ -160,6 +165,7 @@ const (
 	Regular   Kind = iota // a file
 	Irregular             // a link, a special file, or a name that is no relative path
 	Unlisted              // a subdirectory that could not be listed; the files below it may still exist
+	SetAside              // a file that an interrupted Remove has left under another name
 )
 
 // ConcernsFile reports whether a failure of a Source concerns only the file of the request.

@@ -67,3 +67,5 @@ func TestCopiedDirectory(t *testing.T) {
 		})
 	}
 }
+
+func (localSource) Restore(context.Context, remote.Entry) error { return errors.ErrUnsupported }

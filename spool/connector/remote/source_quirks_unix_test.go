@@ -420,3 +420,53 @@ func TestSFTPTellsALoginLimitFromWrongCredentials(t *testing.T) {
 		}})).wantLogin(c.isLimit)
 	}
 }
+
+// The partner writes between the last comparison by name and the removal.
+func TestSFTPSourceKeepsAFileThatChangesDuringItsRemoval(t *testing.T) {
+	for name, c := range map[string]struct {
+		content string
+		hasStat bool
+	}{"grown": {"first and second half", true}, "same size": {"other half", true}, "grown, without stat": {"first and second half", false}} {
+		t.Run(name, func(t *testing.T) {
+			p := quirky(t, remotetest.SFTPOptions{Request: func(r *remotetest.SFTPRequest) error {
+				if !c.hasStat && strings.HasSuffix(strings.ToLower(r.Method), "stat") {
+					return remotetest.SFTPDenied
+				}
+				if filepath.Base(r.Filepath) != "a" || r.Method != "Rename" && r.Method != "Remove" {
+					return nil
+				}
+				return errors.Join(os.WriteFile(r.Filepath, []byte(c.content), 0o644), os.Chtimes(r.Filepath, time.Time{}, time.Unix(1e9, 0)))
+			}})
+			must(t, p.source.Remove(t.Context(), p.put("earlier", "x")))
+			wantIs(t, p.source.Remove(t.Context(), p.put("a", "first half")), remote.ErrChanged)
+			p.wantFiles(map[string]string{"a": c.content})
+		})
+	}
+}
+
+func TestSFTPSourceRemovesWithoutTheRightToRename(t *testing.T) {
+	t.Parallel()
+	p := newPartner(t, denying("/", "Rename")(t, t.TempDir()))
+	must(t, p.source.Remove(t.Context(), p.put("a", "x")))
+	p.wantFiles(nil)
+}
+
+func TestSFTPSourceWithoutTheRightToRemoveLeavesTheName(t *testing.T) {
+	t.Parallel()
+	p := newPartner(t, denying("/", "Remove", "Rmdir")(t, t.TempDir()))
+	wantFailure(t, p.source.Remove(t.Context(), p.put("a", "x")), remote.Denied, oneFile, "permission to remove")
+	p.wantFiles(map[string]string{"a": "x"})
+}
+
+func TestSFTPSourceRestoresWhatAnInterruptedRemovalHasLeft(t *testing.T) {
+	p := quirky(t, remotetest.SFTPOptions{})
+	p.Put(t, "a.csv.0123456789abcdef.removing.tmp", "old a")
+	p.Put(t, "b.csv.0123456789abcdef.removing.tmp", "old b")
+	p.Put(t, "b.csv", "new b")
+	for _, e := range p.mustList(nil) {
+		if e.Kind == remote.SetAside {
+			must(t, p.source.Restore(t.Context(), e))
+		}
+	}
+	p.wantFiles(map[string]string{"a.csv": "old a", "b.csv": "new b", "b~2.csv": "old b"})
+}

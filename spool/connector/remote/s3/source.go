@@ -273,6 +273,9 @@ func (s *Source) remove(ctx context.Context, v remote.Version) error {
 	return err
 }
 
+// Restore implements remote.Source. Remove sets no object aside.
+func (s *Source) Restore(context.Context, remote.Entry) error { return remote.ErrGone }
+
 // Move implements remote.Source. It copies the object within the bucket, and then deletes it. The copy has
 // the fingerprint of v, by which a repeat recognizes it.
 func (s *Source) Move(ctx context.Context, v remote.Version, dir string) error {

@@ -34,9 +34,13 @@
 //	3 close the file
 //	4 unless the length and step 2 show that the content is whole, stat the name
 //
+// A removal sets the file aside as <name>.<16 hexadecimal digits>.removing.tmp, compares it again, and then deletes it
+// or gives it its name back.
+//
 // # Files
 //
-//	source.go, listing.go  listing, removing or moving a file, and servers that allow one open file
+//	source.go, listing.go  listing, moving a file, and servers that allow one open file
+//	remove.go              deleting a file
 //	download.go            the steps of a download, and its read requests
 //	version.go             comparing a file with its listed version
 //	upload.go, rename.go   the steps of a delivery, with or without a part, and its last step

@@ -55,7 +55,7 @@ func (l *listing) walk(dir string, entries []fs.FileInfo) error {
 			if err != nil {
 				return err
 			}
-			e = remote.Entry{Version: next}
+			e = entryOf(next)
 		}
 		if err := l.add(e); err != nil {
 			return err

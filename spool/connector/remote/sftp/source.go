@@ -25,6 +25,7 @@ type Source struct {
 	handles handleLimit
 
 	descends  atomic.Bool            // the last listing has included subdirectories
+	keepsTime atomic.Bool            // a rename has kept the modification time of a file
 	validMove atomic.Pointer[string] // the directory that checkMoveTarget has accepted last
 }
 
@@ -86,16 +87,6 @@ func (s *Source) List(ctx context.Context, enter func(string) bool, page func([]
 		f.MayConcernFile = false
 	}
 	return err
-}
-
-// Remove implements remote.Source.
-func (s *Source) Remove(ctx context.Context, v remote.Version) error {
-	return s.withHandle(ctx, func(d remoteDir) error {
-		if _, err := s.verifyToRemove(d, v); err != nil {
-			return err
-		}
-		return d.fileFailure(v.Name, "remove the file", d.remove(v.Name))
-	})
 }
 
 // withHandle is with for a function that may open a file or a directory while other calls run.
@@ -250,10 +241,11 @@ func (s *Source) move(d remoteDir, v remote.Version, to string) (isTaken bool, e
 	if isTaken, err = d.isTaken(to, true); isTaken || err != nil { // some servers replace a file in a rename
 		return isTaken, err
 	}
-	hasStat, err := s.verifyToRemove(d, v)
+	current, err := s.verifyToRemove(d, v)
 	if err != nil {
 		return false, err
 	}
+	hasStat := current.presence == present
 	if !hasStat {
 		if isTaken, err = d.isTaken(to, hasStat); isTaken || err != nil {
 			return isTaken, err

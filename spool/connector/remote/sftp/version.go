@@ -89,14 +89,14 @@ func (s *Source) verifyToRead(d remoteDir, v remote.Version, isResumed bool) (at
 	return current, nil
 }
 
-// verifyToRemove returns nil if v is the current version of its name. It also reports whether stat shows the file.
-func (s *Source) verifyToRemove(d remoteDir, v remote.Version) (hasStat bool, err error) {
+// verifyToRemove returns nil if v is the current version of its name. It also returns the result of stat.
+func (s *Source) verifyToRemove(d remoteDir, v remote.Version) (entry, error) {
 	e, err := d.statFile(v.Name)
 	if err != nil {
-		return false, err
+		return e, err
 	}
 	if e.presence != present {
-		return false, d.verifyListed(v, e)
+		return e, d.verifyListed(v, e)
 	}
 	current := attributesOf(e)
 	listed := listedAttributes(v)
@@ -105,11 +105,11 @@ func (s *Source) verifyToRemove(d remoteDir, v remote.Version) (hasStat bool, er
 	isAsRead := wasRead && current == read && current.modTime > 0
 	switch {
 	case wasRead && (current.size != read.size || hasNewTime):
-		return true, remote.ErrChanged // even if the listing comes from a cache and still has v
+		return e, remote.ErrChanged // even if the listing comes from a cache and still has v
 	case v.ETag == "" && (current == listed || isAsRead):
-		return true, nil
+		return e, nil
 	}
-	return true, d.verifyListed(v, e)
+	return e, d.verifyListed(v, e)
 }
 
 // verifyListed returns nil if a new listing still has v. On some servers, stat is denied, finds no file, or has

@@ -46,8 +46,10 @@ unless a --match spells out that ending. System files such as Thumbs.db need a
 of a NAS are not entered. The output names each waiting file, with the reason.
 
 The server is changed only with --delete or --move-to, and only after the file
-has left the outbox: not while it is queued or a dead letter. With --once, a
-later run removes the files that leave too late for this one.
+has left the outbox: not while it is queued or a dead letter. Over SFTP, a file
+without a done file must also be unchanged for --remove-after. If it grows, it is
+fetched again, and the partial delivery is reported. With --once, a later run
+removes the files that are not due yet.
 
 A mailbox server hands out each file once, so a finished download is kept through
 stops and crashes. A doubtful or interrupted download that cannot be repeated
@@ -115,16 +117,17 @@ func NewFetch() *cobra.Command {
 	f.IntVar(&o.cfg.Parallel, "parallel", fetch.DefaultParallel, "maximum number of downloads at a time")
 	f.BoolVar(&o.cfg.Delete, "delete", false, "delete a remote file after its copy has left the outbox")
 	f.StringVar(&o.cfg.MoveTo, "move-to", "", "like --delete, but move it to this `DIRECTORY`, relative to the URL or absolute")
+	cli.DurationVar(cmd, &o.cfg.RemoveAfter, "remove-after", fetch.DefaultRemoveAfter, "time for which a fetched SFTP file without a done file must be unchanged before it is deleted or moved")
 	f.BoolVar(&o.dryRun, "dry-run", false, "list what would be fetched and removed, change nothing, and exit")
 	f.BoolVar(&o.skipExisting, "skip-existing", false, "record the files that exist now as fetched, without fetching or ever removing them, and exit")
 	f.BoolVar(&o.retire, "retire", false, "tell the node that this source is no longer fetched, and exit; keeps the record of versions")
 	cli.GroupFlags(cmd, "Flags that select files", "match", "exclude", "subdirectories", "skip-existing")
 	cli.GroupFlags(cmd, "Flags that say when a file is complete", "settle", "done-file", "accept-older-done-file")
-	cli.GroupFlags(cmd, "Flags that change the server", "delete", "move-to")
+	cli.GroupFlags(cmd, "Flags that change the server", "delete", "move-to", "remove-after")
 	o.asService.register(cmd)
 	o.server.register(cmd, false)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
-	cli.NoCompletion(cmd, "every", "settle", "done-file", "match", "exclude", "parallel", "move-to")
+	cli.NoCompletion(cmd, "every", "settle", "done-file", "match", "exclude", "parallel", "move-to", "remove-after")
 	return cli.LocalCommand(cmd, o.run)
 }
 
@@ -200,6 +203,10 @@ func (o *fetchFlags) parse(flags *pflag.FlagSet, url string) error {
 	}
 	if flags.Changed("settle") && flags.Changed("done-file") && !o.cfg.AcceptOlderDoneFile {
 		errs = append(errs, errors.New("--settle cannot be combined with --done-file, except with --accept-older-done-file"))
+	}
+	removesOverSFTP := (o.cfg.Delete || o.cfg.MoveTo != "") && !strings.HasPrefix(url, "s3://")
+	if flags.Changed("remove-after") && !removesOverSFTP {
+		errs = append(errs, errors.New("--remove-after applies only to SFTP with --delete or --move-to"))
 	}
 	for _, name := range []string{"move-to", "done-file"} { // an unset variable in a script
 		if flags.Changed(name) && flags.Lookup(name).Value.String() == "" {
@@ -338,6 +345,8 @@ func (t *fetchReporter) report(r fetch.Result) {
 	name := console.Printable(r.Name)
 	if r.Outcome == fetch.Failed || r.Outcome == fetch.Dead {
 		t.line.Above(t.Stderr, name+": "+console.Printable(r.Why))
+	} else if r.Outcome == fetch.Partial {
+		t.line.Above(t.Stderr, name+": "+r.Why+"; "+r.Remedy)
 	} else if !t.JSON {
 		t.line.Above(t.Stdout, t.describe(r, name))
 	}
@@ -408,6 +417,7 @@ func (t *fetchReporter) finish(s fetch.Summary, err error) {
 		{s.Skipped, "skipped"},
 		{s.Removed, removed},
 		{s.Kept, "kept on the server until delivery"},
+		{s.Recent, "kept on the server for --remove-after"},
 		{s.NotReady, "not ready"},
 		{s.Failed, "failed"},
 	} {
