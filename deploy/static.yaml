@@ -13,8 +13,9 @@ clusters:
   #   mode: one              # all (default): every collector; one: any one of them;
   #                          # key: the same collector for the same routing key
   #   key: '^([^_]*)_'       # only in mode key; the first group is the routing key
-  #   failover_after: 30s    # in modes one and key, how long a file that may already
-  #                          # have arrived is retried at the same collector
+  #   failover_after: 5m     # in modes one and key, how long a file that may already
+  #                          # have arrived is retried at the same collector; by default
+  #                          # for ever, or 30s with acknowledge: processed
   #   collectors:
   #     - { id: worker_1, address: 10.0.0.7, port: 10100 }
   #     - { id: worker_2, address: 10.0.0.8, port: 10100, state: draining }  # gets no new files

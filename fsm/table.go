@@ -34,10 +34,6 @@ const (
 	ModeKey Mode = "key"
 )
 
-// DefaultFailoverAfter is how long a file in doubt (sent, but without a response) waits for its
-// collector before it is sent to another collector. It applies to ModeOne and ModeKey.
-const DefaultFailoverAfter = 30 * time.Second
-
 // State says whether a collector accepts new files.
 type State string
 
@@ -195,23 +191,6 @@ func normalizeHost(host string) string {
 		return ip.Unmap().String()
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
-}
-
-// FailoverNever is the value of [Cluster.FailoverAfter] that turns off fail-over of files in doubt,
-// which are files that were sent but got no response.
-//
-// The value is one millisecond less than seven days, the largest failover_after that Apply accepts.
-const FailoverNever = maxFailover - time.Millisecond
-
-// NeverText is how configuration files, commands and the API spell [FailoverNever].
-const NeverText = "never"
-
-// FormatFailover returns a cluster's failover_after for display.
-func FormatFailover(d time.Duration) string {
-	if d == FailoverNever {
-		return NeverText
-	}
-	return d.String()
 }
 
 // tunnelDomain ends the address of a node that is reached through a tunnel. RFC 6761 reserves

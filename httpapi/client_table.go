@@ -19,8 +19,14 @@ import (
 type ClusterSpec struct {
 	Mode          fsm.Mode `json:"mode,omitempty"`
 	Key           string   `json:"key,omitempty"`            // in mode key, the regexp that extracts the routing key
-	FailoverAfter string   `json:"failover_after,omitempty"` // in time.ParseDuration format, or "never"
+	FailoverAfter string   `json:"failover_after,omitempty"` // in time.ParseDuration format, or "never"; see also ChosenFailover
 }
+
+// DefaultFailover is the value of [ClusterSpec.FailoverAfter] for the default.
+const DefaultFailover = "30s"
+
+// ChosenFailover returns the value of [ClusterSpec.FailoverAfter] for a duration that applies to every inbox.
+func ChosenFailover(d time.Duration) string { return fsm.ChosenFailover(d).String() }
 
 // Clusters returns the node's copy of the table. If wait is 0, it returns immediately. Otherwise it
 // returns when the table's index exceeds index or wait has passed. The node caps wait at [MaxWait]

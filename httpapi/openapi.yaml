@@ -1679,7 +1679,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
-        failover_after: { type: string, example: '30s', description: 'Always a duration. The value 167h59m59.999s means never.' }
+        failover_after: { type: string, example: '30s', description: 'Always a duration. The value 167h59m59.999s means never, and 30s means the default: never for an inbox without `processed`.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
         invites_workers: { type: boolean, description: 'Set if the cluster has an invitation for workers, so that it may be without collectors.' }
@@ -1699,7 +1699,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string, description: 'in mode key, the regular expression that extracts the routing key' }
-        failover_after: { type: string, example: '30s', description: 'a duration of at most 7 days, or `never`' }
+        failover_after: { type: string, example: '30s', description: 'a duration of at most 7 days, or `never`; `30s` is the default, which is `never` for an inbox without `processed`' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'read-only; if present, it must match the table' }
         backlog: { $ref: '#/components/schemas/ClusterBacklog' }
         invites_workers: { type: boolean, description: 'ignored' }
@@ -1725,7 +1725,7 @@ components:
       properties:
         mode: { $ref: '#/components/schemas/Mode' }
         key: { type: string, description: 'A regular expression for the file name, in mode key. Its first group is the routing key.' }
-        failover_after: { type: string, example: '30s', description: 'Always a duration. The value 167h59m59.999s means never.' }
+        failover_after: { type: string, example: '30s', description: 'Always a duration. The value 167h59m59.999s means never, and 30s means the default: never for an inbox without `processed`.' }
         collectors: { type: array, items: { $ref: '#/components/schemas/ClusterCollector' }, description: 'sorted by id, never null' }
         partial: { type: boolean, description: 'Set if the list has only the collectors of one site, whose token may not send to the cluster. Files must not be routed by such a list.' }
         invites_workers: { type: boolean, description: 'Set if the cluster has an invitation for workers, so that it may be without collectors.' }

@@ -114,10 +114,11 @@ func isDNSName(s string) bool {
 type ClusterChange struct {
 	Mode fsm.Mode `json:"mode,omitempty"`
 	// in mode key, the regular expression that extracts the routing key
-	Key           string             `json:"key,omitempty"`
-	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"` // a duration of at most 7 days, or `never`
-	Collectors    []ClusterCollector `json:"collectors,omitempty"`                   // read-only; if present, it must match the table
-	Backlog       *ClusterBacklog    `json:"backlog,omitempty"`                      // ignored
+	Key string `json:"key,omitempty"`
+	// a duration of at most 7 days, or `never`; `30s` is the default, which is `never` for an inbox without `processed`
+	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"`
+	Collectors    []ClusterCollector `json:"collectors,omitempty"` // read-only; if present, it must match the table
+	Backlog       *ClusterBacklog    `json:"backlog,omitempty"`    // ignored
 
 	InvitesWorkers bool `json:"invites_workers,omitempty"` // ignored
 	Partial        bool `json:"partial,omitempty"`         // ignored

@@ -37,7 +37,7 @@ type Cluster struct {
 	// Key is a regular expression for the file name, in mode key. Its first group is the routing key.
 	Key string `json:"key,omitempty"`
 	// FailoverAfter is always a duration. The value 167h59m59.999s
-	// means never.
+	// means never, and 30s means the default: never for an inbox without `processed`.
 	FailoverAfter string             `json:"failover_after,omitempty" example:"30s"`
 	Collectors    []ClusterCollector `json:"collectors"` // sorted by id, never null
 	// Partial is set if the list has only the collectors of one site, whose token may not send to the

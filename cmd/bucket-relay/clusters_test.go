@@ -74,6 +74,19 @@ func TestClustersSetWarnsOfAClusterWithoutInboxes(t *testing.T) {
 	}
 }
 
+func TestClustersSetTellsAChosenFailoverFromTheDefault(t *testing.T) {
+	for _, tc := range []struct{ flag, stored, want string }{
+		{"30s", "30.001s", "may go to another inbox after 30s"},
+		{"default", "30s", "waits for its inbox, unless that inbox has the option processed or worker"},
+	} {
+		f := newFakeNode(t, map[string][]string{"GET /v1/clusters": {twoClusters}, "PUT /v1/clusters/images": {""}})
+		f.runAt(t, "clusters", "set", "images", "--failover-after", tc.flag).check(t, 0, "cluster images: a file without a receipt "+tc.want)
+		if !f.received(`PUT /v1/clusters/images {"failover_after":"` + tc.stored + `"}`) {
+			t.Errorf("%s is not stored as %s", tc.flag, tc.stored)
+		}
+	}
+}
+
 func TestClustersSetPromisesNoFailoverInModeAll(t *testing.T) {
 	const none, failover = "--failover-after is saved, but has no effect in mode all", "a file without a receipt may go to another inbox after 1m"
 	for _, tc := range []struct{ name, mode, want string }{

@@ -36,7 +36,7 @@ func TestSnapshotInspect(t *testing.T) {
 		``,
 		`CLUSTER  MODE  KEY   FAILOVER`,
 		`images   key   ^(.)  1m`,
-		`logs     all         30s`,
+		`logs     all         default`,
 		``,
 		`COLLECTOR     CLUSTER  ADDRESS         NODE  STATE`,
 		`images on n1  images   10.0.0.1:10100  n1    draining`,

@@ -98,5 +98,6 @@ func (r *reader) failover(to *time.Duration) decodeFunc {
 		if *to <= 0 {
 			r.problems.add(r.at(n), "use a positive duration such as 30s, or never", "failover_after %s is too short", *to)
 		}
+		*to = fsm.ChosenFailover(*to)
 	}
 }

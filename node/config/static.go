@@ -26,7 +26,7 @@ type staticReader struct {
 //	  cluster2:
 //	    mode: key
 //	    key: '^([^_]*)_'
-//	    failover_after: 30s   # or never
+//	    failover_after: 5m    # or never
 //	    collectors: [ { id: log_consumer_1, address: 10.0.0.7, port: 10101, state: draining } ]
 //
 // The table has Index 1, and is unusable if there are problems. Each problem has path as its file.

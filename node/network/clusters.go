@@ -114,8 +114,8 @@ func compareCluster(want fsm.Cluster, actual httpapi.ClusterSpec) (differences, 
 	if actual.FailoverAfter != spec.FailoverAfter {
 		current := actual.FailoverAfter
 		configured := fsm.FormatFailover(want.FailoverAfter)
-		if current == fsm.FailoverNever.String() {
-			current = fsm.NeverText
+		if d, err := time.ParseDuration(current); err == nil {
+			current = fsm.FormatFailover(d)
 		}
 		add("failover_after", current, configured)
 		command = command.With("--failover-after", message.Word(configured))

@@ -47,7 +47,7 @@ func describeCluster(c fsm.Cluster) string {
 		text += ", routing key " + c.Key.String()
 	}
 	if c.Mode != fsm.ModeAll {
-		text += ", fail-over after " + fsm.FormatFailover(c.FailoverAfter)
+		text += ", failover_after " + fsm.FormatFailover(c.FailoverAfter)
 	}
 	return text
 }

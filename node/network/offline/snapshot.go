@@ -111,8 +111,10 @@ func snapshotCluster(c fsm.Cluster, beats map[fsm.CollectorID]fsm.Beat, names ht
 	if c.Key != nil {
 		out.Key = c.Key.String()
 	}
-	if c.FailoverAfter > 0 {
-		out.FailoverAfter = fsm.FormatFailover(c.FailoverAfter)
+	if c.FailoverAfter == fsm.FailoverNever {
+		out.FailoverAfter = fsm.NeverText
+	} else if c.FailoverAfter > 0 {
+		out.FailoverAfter = c.FailoverAfter.String()
 	}
 	for _, m := range c.Collectors {
 		one := SnapshotCollector{

@@ -20,7 +20,7 @@ type tableEntry struct {
 	token         string // id of the token that registered the collector; only raft members know it
 	endpoint      link.Endpoint
 	mode          fsm.Mode
-	failoverAfter time.Duration // how long a file in doubt waits before it fails over
+	failoverAfter time.Duration // the cluster's setting; see failover.limitLocked
 }
 
 // collector is what a queue knows about its collector, from the table, from gossip and from
@@ -229,15 +229,6 @@ func (c *collector) failing() bool { return c.listed && !c.schedule.Health().OK(
 // isPaused reports whether the collector has responded that its inbox is paused.
 func (c *collector) isPaused() bool { return c.failing() && c.failureCode() == link.CodePaused }
 
-// standInDelay returns how long a file in doubt waits before it fails over. It waits for the end of a pause, because the
-// inbox is intact and will then say whether it has the file.
-func (c *collector) standInDelay() time.Duration {
-	if c.isPaused() {
-		return fsm.FailoverNever
-	}
-	return c.failoverAfter
-}
-
 // failureCode returns the code of the last failure, or "" if there is none.
 func (c *collector) failureCode() string {
 	if c.failure == nil {
@@ -254,7 +245,7 @@ func (c *collector) failureText() string {
 	return c.failure.Cause()
 }
 
-// failoverAfterOf returns how long a file in doubt waits before it fails over.
+// failoverAfterOf returns a cluster's failover_after.
 func failoverAfterOf(cl fsm.Cluster) time.Duration {
 	if cl.FailoverAfter > 0 {
 		return cl.FailoverAfter

@@ -197,10 +197,10 @@ func (d diagnosis) command(name string) message.Command {
 	return message.Run(name, message.Queue(d.q.name))
 }
 
-// holdsFilesInDoubt reports whether files wait for a failing collector only because the cluster
-// never fails over.
+// holdsFilesInDoubt reports whether files wait for a failing collector only because they
+// never fail over.
 func (d diagnosis) holdsFilesInDoubt() bool {
-	if d.q.collector.failoverAfter != fsm.FailoverNever || !d.q.failover.isActiveLocked() {
+	if !d.q.failover.isActiveLocked() || d.q.failover.limitLocked() != fsm.FailoverNever {
 		return false
 	}
 	for f := range d.q.schedule.Waiting() {

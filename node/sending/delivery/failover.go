@@ -66,14 +66,40 @@ func (fo *failover) isActiveLocked() bool { return !fo.collector.healthy() && fo
 // isDelayedLocked reports whether files must stay in the queue for now, because a move has failed.
 func (fo *failover) isDelayedLocked(now time.Time) bool { return now.Before(fo.reassignAt) }
 
+// limitLocked returns the failover_after that applies to the queue's collector.
+func (fo *failover) limitLocked() time.Duration {
+	return fsm.FailoverFor(fo.collector.failoverAfter, fo.isProcessedLocked())
+}
+
+// isProcessedLocked reports whether the collector is known to have acknowledge: processed. The table does not have that
+// setting, so the last receipt decides. Before the first receipt, the earlier runs of the queue and the polls decide.
+func (fo *failover) isProcessedLocked() bool {
+	q := fo.queue
+	if fo.collector.receipts != noReceipt {
+		return fo.collector.receipts == retainingReceipt
+	}
+	hasRetained := q.dir != nil && q.dir.files.HasRetainedEarlier()
+	return hasRetained || q.worker.isWorker()
+}
+
+// standInDelayLocked returns how long a file in doubt waits before it fails over. It waits for the end of a pause, because
+// the inbox is intact and will then say whether it has the file.
+func (fo *failover) standInDelayLocked() time.Duration {
+	if fo.collector.isPaused() {
+		return fsm.FailoverNever
+	}
+	return fo.limitLocked()
+}
+
 // deadlineLocked returns the earliest time at which a file may go to another collector. ok is false
 // if no file may.
 func (fo *failover) deadlineLocked(now time.Time) (first time.Time, ok bool) {
 	if !fo.isActiveLocked() {
 		return first, false
 	}
+	delay := fo.standInDelayLocked()
 	for f := range fo.schedule.Waiting() {
-		at, movable := f.movableAt(fo.collector.standInDelay())
+		at, movable := f.movableAt(delay)
 		if !at.After(now) {
 			at = now.Add(retry.Poll.Limit()) // already due, but no collector could take it
 		}
@@ -313,8 +339,9 @@ func (s *standIns) takeDue(
 		return "", nil
 	}
 	var batch standInBatch
+	delay := s.queue.failover.standInDelayLocked()
 	due = s.schedule.Remove(func(f *file, _ bool) bool {
-		isDue := !period.holds(f) && f.isDueForStandIn(s.collector.standInDelay(), now)
+		isDue := !period.holds(f) && f.isDueForStandIn(delay, now)
 		if !isDue || !batch.hasRoomFor(f) {
 			return false
 		}

@@ -122,7 +122,7 @@ func TestFileThatAllRefuseBacksOff(t *testing.T) {
 // to another collector only after failover_after, flagged as a possible duplicate.
 func TestFileInDoubtWaitsForFailoverAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b := newFixture(t, to("c"), failingOver("c", fsm.ModeOne, "a", "b"))
 		var first string
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if first == "" {
@@ -168,7 +168,7 @@ func TestFileInDoubtWaitsForFailoverAfter(t *testing.T) {
 // No new file wakes the new collector's queue, so the fail-over alone must get the files there.
 func TestFilesFailOverToACollectorWithAnIdleQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(t, to("one", "all"), cluster("one", fsm.ModeOne, "x"), cluster("all", fsm.ModeAll, "z"))
+		b := newFixture(t, to("one", "all"), failingOver("one", fsm.ModeOne, "x"), cluster("all", fsm.ModeAll, "z"))
 		b.start()
 		b.drop("first")
 		b.advance(time.Second)
@@ -182,7 +182,7 @@ func TestFilesFailOverToACollectorWithAnIdleQueue(t *testing.T) {
 		files := numbered("f", 8)
 		b.drop(files...)
 		b.advance(5 * time.Second)
-		b.routes(to("one", "all"), cluster("one", fsm.ModeOne, "x", "y"), cluster("all", fsm.ModeAll, "z"))
+		b.routes(to("one", "all"), failingOver("one", fsm.ModeOne, "x", "y"), cluster("all", fsm.ModeAll, "z"))
 		b.advance(3 * fsm.DefaultFailoverAfter)
 		b.wantHas("y", files...)
 		b.wantEmpty()
@@ -267,7 +267,7 @@ func TestFileKeepsItsIDAtEachCollector(t *testing.T) {
 			t.Run(name+"/"+string(mode), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					b := newFixture(t, to("c"))
-					b.startInDoubt(cluster("c", mode, "a", "b"), "f")
+					b.startInDoubt(failingOver("c", mode, "a", "b"), "f")
 					errs := map[string]error{"a": errLost, "b": c.standIn}
 					b.failing(errs)
 					b.advance(2 * time.Minute)
@@ -303,8 +303,8 @@ func TestFileKeepsItsIDAtEachCollector(t *testing.T) {
 func TestBacklogInDoubtFailsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"))
-		cl := cluster("c", fsm.ModeKey, "a", "b", "d")
-		b.r.Table = tableOf(cluster("c", fsm.ModeKey, "a"))
+		cl := failingOver("c", fsm.ModeKey, "a", "b", "d")
+		b.r.Table = tableOf(failingOver("c", fsm.ModeKey, "a"))
 		b.failing(map[string]error{"a": errUnreachable})
 		files := numbered("f", 300)
 		b.drop(files...)
@@ -338,7 +338,7 @@ func TestBacklogInDoubtFailsOver(t *testing.T) {
 func TestStandInInDoubtGetsFailoverAfterToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"))
-		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b", "d"), "f")
+		b.startInDoubt(failingOver("c", fsm.ModeOne, "a", "b", "d"), "f")
 		first := ""
 		b.net.setResponder(func(to string, _ link.Offer, _ bool) error {
 			if first == "" && to != "a" {
@@ -361,7 +361,7 @@ func TestStandInInDoubtGetsFailoverAfterToo(t *testing.T) {
 func TestPermanentRejectionByAStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"))
-		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "f")
+		b.startInDoubt(failingOver("c", fsm.ModeOne, "a", "b"), "f")
 		b.failing(map[string]error{"a": errLost, "b": failWith(link.Permanent, "too-large")})
 		b.advance(time.Minute)
 		if dead := b.dead(); len(dead) != 1 || !strings.Contains(dead[0].Reason.Reason, "delivery to inbox b failed") {
@@ -413,7 +413,7 @@ func TestFileInDoubtWaitsForAPausedInbox(t *testing.T) {
 func TestPossibleDuplicatesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"))
-		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "doubt")
+		b.startInDoubt(failingOver("c", fsm.ModeOne, "a", "b"), "doubt")
 		b.advance(time.Minute)
 		b.failing(nil)
 		b.drop("certain")
@@ -461,5 +461,30 @@ func TestOperatorCommandsFlagAFileInDoubt(t *testing.T) {
 func TestStandInEpochIsStable(t *testing.T) {
 	if got, want := standInEpoch("c@a", 7), uint64(0xc5732ddb0d0a8cbc); got != want {
 		t.Errorf("got %#x, want %#x", got, want)
+	}
+}
+
+// An inbox publishes a file, and its machine reboots before the receipt leaves.
+func TestByDefaultFileInDoubtWaitsForAnInboxWithoutProcessed(t *testing.T) {
+	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newFixture(t, to("c"))
+			b.startInDoubt(cluster("c", mode, "a", "b"), "doubt")
+			b.unreachable("a")
+			others := numbered("f", 20)
+			b.drop(others...)
+			b.advance(time.Second)
+			b.wantHas("b", others...)
+			b.advance(time.Hour)
+			b.wantHas("b", others...)
+			if got := b.status("a"); got.Depth.Files != 1 || !strings.Contains(got.Condition.Remedy, "queue move c@a") {
+				t.Errorf("%d files wait, with the remedy %q", got.Depth.Files, got.Condition.Remedy)
+			}
+			b.failing(nil)
+			b.advance(time.Minute)
+			b.wantHas("a", "doubt")
+			b.wantEmpty()
+			b.stop()
+		})
 	}
 }

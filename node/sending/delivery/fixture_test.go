@@ -76,6 +76,13 @@ func byPrefix(x, others fsm.ClusterName) ruleset {
 	}, nil}
 }
 
+// failingOver returns a cluster for which the operator has chosen failover_after: 30s.
+func failingOver(name string, mode fsm.Mode, ids ...string) fsm.Cluster {
+	cl := cluster(name, mode, ids...)
+	cl.FailoverAfter = fsm.ChosenFailover(30 * time.Second)
+	return cl
+}
+
 // cluster returns a cluster whose collectors have their ids as addresses.
 func cluster(name string, mode fsm.Mode, ids ...string) fsm.Cluster {
 	cl := fsm.Cluster{Name: fsm.ClusterName(name), Mode: mode, FailoverAfter: fsm.DefaultFailoverAfter}

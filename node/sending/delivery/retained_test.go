@@ -203,7 +203,7 @@ func TestStandInIsDestroyedAfterItsReceipt(t *testing.T) {
 		next    string
 	}{
 		"replaced": {func(b *retainFixture) { b.replace("b") }, "b"},
-		"removed":  {func(b *retainFixture) { b.routes(to("c"), cluster("c", fsm.ModeOne, "a", "d")) }, "d"},
+		"removed":  {func(b *retainFixture) { b.routes(to("c"), failingOver("c", fsm.ModeOne, "a", "d")) }, "d"},
 		"replaced after the collector has returned": {func(b *retainFixture) { b.replace("a"); b.advance(time.Minute); b.replace("b") }, "a"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -213,7 +213,7 @@ func TestStandInIsDestroyedAfterItsReceipt(t *testing.T) {
 				b.start()
 				b.deliver("f1")
 				b.change("a", func(in *fakeInbox) { in.down = true })
-				b.routes(to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+				b.routes(to("c"), failingOver("c", fsm.ModeOne, "a", "b"))
 				b.advance(fsm.DefaultFailoverAfter + time.Minute)
 				b.wantPublished("b", "f1?")
 				b.wantRetained("a", 1, 0)

@@ -132,7 +132,7 @@ func TestInterruptedUploadFailsOverInTheNextWindowAsAPossibleDuplicate(t *testin
 		}
 		b.startWith(newGateNet(b.net).open)
 		b.advance(11 * time.Minute)
-		b.routes(to("c"), cluster("c", fsm.ModeOne, "b"))
+		b.routes(to("c"), failingOver("c", fsm.ModeOne, "b"))
 		b.advance(168 * time.Minute)
 		if offers := b.net.offersTo("b"); len(offers) > 0 {
 			t.Fatalf("outside the window: %+v", offers)

@@ -276,7 +276,7 @@ func TestWholeFileDoesNotHideTheDoubtOfItsPatch(t *testing.T) {
 		b.publish("prices", 1)
 		b.unreachable("a")
 		b.publish("prices", 2)
-		b.routes(to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b.routes(to("c"), failingOver("c", fsm.ModeOne, "a", "b"))
 		b.advance(2 * fsm.DefaultFailoverAfter)
 		if got := b.net.offersTo("b"); len(got) != 1 || !got[0].dup {
 			t.Errorf("the other collector was offered %+v, want one possible duplicate", got)

@@ -76,7 +76,7 @@ func TestUnwritableFilesGoToAnotherCollector(t *testing.T) {
 func TestDeadLetterNamesTheObstacleOfAStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newFixture(t, to("c"))
-		b.startInDoubt(cluster("c", fsm.ModeOne, "a", "b"), "bad")
+		b.startInDoubt(failingOver("c", fsm.ModeOne, "a", "b"), "bad")
 		b.failing(map[string]error{"a": errLost, "b": errObstructed})
 		for i := 0; i < 1200 && len(b.dead()) == 0; i++ { // a trial soon returns the file to its queue
 			b.advance(100 * time.Millisecond)

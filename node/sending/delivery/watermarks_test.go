@@ -156,12 +156,12 @@ func TestCloseSendsFinalWatermarks(t *testing.T) {
 
 func TestStandInGetsFinalWatermarks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
+		b := newFixture(t, to("c"), failingOver("c", fsm.ModeOne, "a"))
 		b.failing(map[string]error{"a": errLost})
 		b.drop("f")
 		b.start()
 		b.advance(time.Second)
-		b.routes(to("c"), cluster("c", fsm.ModeOne, "a", "b"))
+		b.routes(to("c"), failingOver("c", fsm.ModeOne, "a", "b"))
 		b.advance(time.Minute)
 		if !b.net.settled("b") {
 			t.Error("the file is not settled at the stand-in")

@@ -113,6 +113,7 @@ type Sender struct {
 	network      string                        // network id; empty in a static network
 	fetchedAt    time.Time                     // when the cluster was last fetched
 	failingSince map[fsm.CollectorID]time.Time // start of each collector's failures without progress
+	retaining    []fsm.CollectorID             // the collectors whose receipts show acknowledge: processed
 	links        map[link.Endpoint]link.Link
 }
 

@@ -257,12 +257,23 @@ func TestFileInDoubtWaitsForFailoverToAHealthyCollector(t *testing.T) {
 		failover time.Duration
 		standIn  time.Time // when the second collector started failing
 		givenUp  bool
-	}{{30 * time.Second, time.Time{}, false}, {30 * time.Second, time.Now(), true}, {time.Hour, time.Time{}, true}} {
+	}{{40 * time.Second, time.Time{}, false}, {40 * time.Second, time.Now(), true}, {time.Hour, time.Time{}, true}} {
 		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{"a": time.Now().Add(-time.Hour), "b": c.standIn}}
 		s.cfg.Timeout, s.cluster.FailoverAfter = time.Minute, c.failover
 		one := &transmission{Sender: s, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}}
 		if since, next := one.recordFailure(&link.Error{Outcome: link.Unknown}); next != 0 || (since >= s.cfg.Timeout) != c.givenUp {
 			t.Errorf("%+v: failing for %s, and the next collector is %d", c, since, next)
+		}
+	}
+}
+
+func TestByDefaultOnlyAFileForAProcessedInboxFailsOver(t *testing.T) {
+	for want, retaining := range [][]fsm.CollectorID{nil, {"a"}} {
+		s := &Sender{failingSince: map[fsm.CollectorID]time.Time{}, retaining: retaining}
+		s.cluster.FailoverAfter = fsm.DefaultFailoverAfter
+		one := &transmission{Sender: s, candidates: []fsm.Collector{{ID: "a"}, {ID: "b"}}, inDoubtSince: time.Now().Add(-time.Hour)}
+		if _, next := one.recordFailure(&link.Error{Outcome: link.Unknown}); next != want {
+			t.Errorf("retaining %q: the next collector is %d", retaining, next)
 		}
 	}
 }

@@ -162,6 +162,9 @@ func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.Sender.failingSince, c.to().ID)
+	if receipt.Retain && !slices.Contains(c.retaining, c.to().ID) {
+		c.retaining = append(c.retaining, c.to().ID)
+	}
 	if receipt.Collector == "" {
 		receipt.Collector = string(c.to().ID) // legacy collectors do not identify themselves
 	}
@@ -200,7 +203,8 @@ func (c *transmission) recordFailure(e *link.Error) (since time.Duration, next i
 		c.inDoubtSince = now
 	}
 	c.resume = c.resume || e.Outcome != link.Refused
-	never := c.cluster.FailoverAfter == fsm.FailoverNever
+	isProcessed := c.cluster.InvitesWorkers || slices.Contains(c.retaining, c.to().ID)
+	never := fsm.FailoverFor(c.cluster.FailoverAfter, isProcessed) == fsm.FailoverNever
 	isHeldInDoubt := !c.inDoubtSince.IsZero() && (never || now.Sub(c.inDoubtSince) < c.cluster.FailoverAfter)
 	if len(c.candidates) == 1 || isHeldInDoubt {
 		if !never && c.failoverAheadLocked() {

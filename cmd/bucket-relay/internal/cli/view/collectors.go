@@ -41,10 +41,16 @@ func Host(nodeID string) string {
 
 // Failover formats a cluster's failover_after, which is a duration, "never" or empty.
 func Failover(text string) string {
-	if d, err := time.ParseDuration(text); err == nil {
-		return message.Duration(d)
+	d, err := time.ParseDuration(text)
+	switch {
+	case err != nil:
+		return text
+	case text == httpapi.DefaultFailover:
+		return "default"
+	case text == httpapi.ChosenFailover(d.Round(time.Second)):
+		d = d.Round(time.Second)
 	}
-	return text
+	return message.Duration(d)
 }
 
 // PauseKind returns the word that messages use for the kind of a pause.

@@ -117,10 +117,10 @@ distributed among the cluster's inboxes:
   key   files with the same routing key go to the same inbox; --key
         extracts the routing key from the file name
 
-A file is in doubt if its inbox may have published it but sent no receipt. In
-modes one and key, the file goes to another inbox after --failover-after,
-flagged as a possible duplicate. With '--failover-after never', it waits for its
-inbox.
+A file is in doubt if its inbox may have published it but sent no receipt. By
+default, it waits for its inbox, unless that inbox has the option processed or
+worker. It then goes to another inbox after 30s, flagged as a possible duplicate.
+In modes one and key, --failover-after sets that time for all inboxes.
 
 Settings that you omit keep their values. Run the command on any member, not on
 a site. The change applies to the whole network. Files that are already queued
@@ -133,9 +133,9 @@ for an inbox stay with that inbox.`,
 	mode := cmd.Flags().String("mode", "", "how files are distributed: all, one or key")
 	key := cmd.Flags().String("key", "", "for mode key: a regular expression whose first group extracts the routing key from the file name")
 	failover := cmd.Flags().String("failover-after", "",
-		"for modes one and key: `duration` after which a file in doubt goes to another inbox, or never (default 30s)")
+		"for modes one and key: `duration` after which a file in doubt goes to another inbox, never, or default")
 	cli.CompleteFlag(cmd, "mode", cli.OneOf("all", "one", "key"))
-	cli.CompleteFlag(cmd, "failover-after", cli.OneOf("never"))
+	cli.CompleteFlag(cmd, "failover-after", cli.OneOf("never", "default"))
 	cli.NoCompletion(cmd, "key")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		spec := httpapi.ClusterSpec{Key: *key}
@@ -193,6 +193,8 @@ func describeSpec(spec httpapi.ClusterSpec, isModeAll bool) string {
 		effects = append(effects, "--failover-after is saved, but has no effect in mode all")
 	case spec.FailoverAfter == "never":
 		effects = append(effects, "a file without a receipt waits for its inbox")
+	case spec.FailoverAfter == httpapi.DefaultFailover:
+		effects = append(effects, "a file without a receipt waits for its inbox, unless that inbox has the option processed or worker")
 	default:
 		effects = append(effects, "a file without a receipt may go to another inbox after "+view.Failover(spec.FailoverAfter))
 	}
@@ -201,8 +203,11 @@ func describeSpec(spec httpapi.ClusterSpec, isModeAll bool) string {
 
 // parseFailover validates the value of --failover-after and returns its canonical form.
 func parseFailover(text string) (string, error) {
-	if text == "never" {
+	switch text {
+	case "never":
 		return text, nil
+	case "default":
+		return httpapi.DefaultFailover, nil
 	}
 	d, err := httpapi.ParseDuration(text)
 	if err != nil {
@@ -211,7 +216,7 @@ func parseFailover(text string) (string, error) {
 	if d < time.Millisecond {
 		return "", fmt.Errorf("--failover-after %s is too short: want at least 1ms", d)
 	}
-	return d.String(), nil
+	return httpapi.ChosenFailover(d), nil
 }
 
 // setMode assigns text to an fsm.Mode without importing package fsm.
