@@ -355,7 +355,7 @@ func (c Config) FixedOptions() FixedOptions {
 		fixed.add(scope, OptionSubdirectories, switchValue(col.Subdirectories))
 	}
 	for _, col := range c.Collectors {
-		if col.Managed && c.Managed.Subdirectories {
+		if col.Managed && (c.Managed.Subdirectories || c.Managed.InboxSubdirectories) {
 			fixed.add(keyring.ScopeCollect+string(col.Cluster), OptionSubdirectories, switchValue(true))
 		}
 	}

@@ -43,6 +43,7 @@ func TestFixedOptionsPredictWhichChangesHaveNoEffect(t *testing.T) {
 		{inbox("b", ", results: true"), OptionChange{On: OptionsByCluster{"b": {OptionResults}}}, ""},
 		{inbox("b", ", results: true"), OptionChange{On: OptionsByCluster{"b": {OptionBySender}}}, "collect:b:[by-sender]"},
 		{inbox("withdrawn", ""), OptionChange{Subdirectories: new(true)}, ""},
+		{"managed: { base_dir: srv, subdirectories: inboxes }", OptionChange{Subdirectories: new(false)}, "collect:b:[subdirectories]"},
 		{"managed: { base_dir: srv, subdirectories: true }", OptionChange{Subdirectories: new(false)}, "collect:b:[subdirectories] send:a:[subdirectories]"},
 	} {
 		c, _ := mustLoadSite(t, token, tc.settings)

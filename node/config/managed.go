@@ -37,7 +37,12 @@ type Managed struct {
 	// The token can also turn Subdirectories on.
 	Archive        string
 	Subdirectories bool
+	// InboxSubdirectories is set by "subdirectories: inboxes", which leaves the outboxes to the token.
+	InboxSubdirectories bool
 }
+
+// OnlyInboxes is the value of managed.subdirectories for [Managed.InboxSubdirectories].
+const OnlyInboxes = "inboxes"
 
 // Parents returns the directories in which the node creates outboxes and inboxes, if it does.
 func (m Managed) Parents() []string {
@@ -69,7 +74,13 @@ func (f fileReader) managed(n ast.Node, path string) {
 	isMapping := f.mapping(n, path,
 		field{"base_dir", f.path(&m.BaseDir)},
 		field{"archive", f.path(&m.Archive)},
-		field{"subdirectories", f.boolean(&m.Subdirectories)},
+		field{"subdirectories", func(n ast.Node, path string) {
+			if text, ok := n.(*ast.StringNode); ok && text.Value == OnlyInboxes {
+				m.InboxSubdirectories = true
+				return
+			}
+			f.boolean(&m.Subdirectories)(n, path)
+		}},
 	)
 	if isMapping && !f.positions.given(join(path, "base_dir")) {
 		f.problems.add(f.at(n), "add base_dir: "+service.Paths().BaseDir+", or use managed: false", "managed.base_dir is missing")
@@ -182,7 +193,7 @@ func (c *derivation) addInbox(cluster fsm.ClusterName) {
 	col.Cluster = cluster
 	col.Spool = path
 	col.Managed = true
-	col.Subdirectories = col.Subdirectories || c.subdirectories
+	col.Subdirectories = col.Subdirectories || c.subdirectories || c.Managed.InboxSubdirectories
 	switch {
 	case c.Network.Tunnel:
 		col.Address = defaultAddress

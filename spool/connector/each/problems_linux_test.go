@@ -45,8 +45,7 @@ func TestSkippedSubdirectoriesNameTheFlag(t *testing.T) {
 		w.awaitLogged(`(example file: "2026"); ` + SubdirectoriesRemedy)
 		mustSucceed(t, stop())
 		serving, err := (&Watch{Inbox: w.in}).Serving()
-		isNamedAtStart := strings.HasPrefix(w.errorLog(), "senders may deliver")
-		if err != nil || serving.SkipsSubdirectories != acceptsPaths || isNamedAtStart != acceptsPaths {
+		if err != nil || serving.SkipsSubdirectories != acceptsPaths {
 			t.Errorf("with the option %t: %+v, %v; log: %s", acceptsPaths, serving, err, w.errorLog())
 		}
 	}

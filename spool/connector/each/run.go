@@ -126,9 +126,6 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	if cfg.OnStart != nil {
 		cfg.OnStart()
 	}
-	if cfg.skipsDeliveries() {
-		r.reportError(errors.New("senders may deliver files into subdirectories of this inbox; " + SubdirectoriesRemedy))
-	}
 	for {
 		stopFollowing := r.followOutputs()
 		replaced := r.loop()

@@ -71,6 +71,8 @@ type Opened struct {
 	IsCopied          bool   `json:"copy,omitempty"` // Path is a copied directory
 	GainsTree         bool   `json:"-"`
 	GainsResults      bool   `json:"-"`
+	// AsksSubdirectories is set for an inbox if a flag or an option has decided Subdirectories.
+	AsksSubdirectories bool `json:"-"`
 }
 
 // GainsFiles reports whether the node finds files in the directory that it did not look for before.

@@ -53,7 +53,7 @@ func sendExisting() edit.Setting { return setting("send_existing", "true") }
 
 // copyEntry returns all settings of a planned copied directory.
 func (p Plan) copyEntry(s Spool) []edit.Setting {
-	entry := withOptions(copyEntry(s, p.Subdirectories), config.OutboxSchema(), p.Local.Copy.of(s))
+	entry := withOptions(copyEntry(s, p.getsSubdirectories(p.Local.Copy, s)), config.OutboxSchema(), p.Local.Copy.of(s))
 	if !p.KnowsDataDir() { // the node would not find the record
 		return entry
 	}
@@ -73,7 +73,7 @@ func withoutSendExisting(text string) string {
 func (c *Change) addCopy(s Spool, a Addition) (err error) {
 	listed := c.Next.ListedUploaders()
 	index := slices.IndexFunc(listed, func(u config.Uploader) bool { return u.Copy != "" && isPath(u.Copy, s.Path) })
-	old := config.Uploader{Copy: s.Path, Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories}
+	old := config.Uploader{Copy: s.Path, Subdirectories: true}
 	if index >= 0 {
 		old = listed[index]
 	}
@@ -108,7 +108,7 @@ func (c *Change) addCopy(s Spool, a Addition) (err error) {
 
 // ExistingFiles selects the present files of a copied directory by its options.
 func (p Plan) ExistingFiles(s Spool) copydir.Existing {
-	u := p.Local.Copy.Uploader(s, p.Subdirectories)
+	u := p.Local.Copy.Uploader(s, p.getsSubdirectories(p.Local.Copy, s))
 	u.Copy = s.Path
 	return ExistingOf(config.Config{File: p.ConfigFile, DataDir: p.DataDir}, u)
 }

@@ -237,7 +237,7 @@ func (c *Change) addInbox(s Spool, a Addition) error {
 		return fmt.Errorf("the cluster %s would have several inboxes on this node; list each of them under collectors in %s", s.Cluster, c.Config.File)
 	}
 	if len(found) == 0 {
-		found = []config.Collector{{Subdirectories: c.Next.Managed.Subdirectories || c.Token().Subdirectories}}
+		found = []config.Collector{{Subdirectories: true}}
 	}
 	for _, old := range found {
 		if err := c.changeInbox(s, old, a); err != nil {
@@ -250,7 +250,8 @@ func (c *Change) addInbox(s Spool, a Addition) error {
 // changeInbox applies an addition to one inbox. A new inbox has no path yet.
 func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 	isNew := old.Spool == ""
-	subdirectories := *cmp.Or(a.Subdirectories, new(old.Subdirectories || slices.Contains(a.On[s.Cluster], config.OptionResults)))
+	keepsSubdirectories := old.Subdirectories && !isNumbered(a.options)
+	subdirectories := *cmp.Or(a.Subdirectories, new(keepsSubdirectories || slices.Contains(a.On[s.Cluster], config.OptionResults)))
 	path := cmp.Or(s.Path, old.Spool, filepath.Join(a.Dir, config.InDir, s.Cluster))
 	var all, changes []edit.Setting
 	if !isNew && !isPath(old.Spool, path) {
@@ -287,12 +288,13 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 	choose("subdirectories", "true", "false", old.Subdirectories && !losesResults, subdirectories)
 	gainsTree := !old.Tree && a.options[config.OptionTree] == "true"
 	c.Inboxes = append(c.Inboxes, Opened{
-		Spool:             Spool{s.Cluster, path},
-		IsNew:             isNew,
-		Subdirectories:    subdirectories,
-		HadSubdirectories: old.Subdirectories,
-		GainsTree:         gainsTree,
-		GainsResults:      !old.Results && slices.Contains(a.On[s.Cluster], config.OptionResults),
+		Spool:              Spool{s.Cluster, path},
+		IsNew:              isNew,
+		Subdirectories:     subdirectories,
+		HadSubdirectories:  old.Subdirectories,
+		AsksSubdirectories: a.Subdirectories != nil,
+		GainsTree:          gainsTree,
+		GainsResults:       !old.Results && slices.Contains(a.On[s.Cluster], config.OptionResults),
 	})
 	hasDirectories := subdirectories || old.BySender || slices.Contains(a.On[s.Cluster], config.OptionBySender)
 	c.use(sharing{dir: path, isInbox: true, subdirectories: hasDirectories, isTree: old.Tree || gainsTree}, s.Path != "")

@@ -58,6 +58,8 @@ type Invitation struct {
 	SendDirs       []Spool `json:"send_dirs,omitempty"`
 	CollectDirs    []Spool `json:"collect_dirs,omitempty"`
 	Subdirectories bool    `json:"subdirectories,omitempty"`
+	// NoSubdirectories turns off the default of a new copied directory or inbox; see [Plan.WithDefaultSubdirectories].
+	NoSubdirectories bool `json:"no_subdirectories,omitempty"`
 	// Options has the names of the [config.InboxOptions] for clusters in Collect.
 	Options fsm.InboxOptions `json:"options,omitempty"`
 	// Fallbacks maps a server to its URLs by IP address, for a site that cannot resolve its host name.

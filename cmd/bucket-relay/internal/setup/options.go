@@ -325,7 +325,8 @@ func (p Plan) UnorderedCopies() []Spool {
 
 // CollectsSubdirectories reports whether an inbox accepts subdirectories.
 func (p Plan) CollectsSubdirectories(s Spool) bool {
-	return p.Local.Collect.Subdirectories(s, p.Subdirectories) || slices.Contains(p.InboxOptions()[s.Cluster], config.OptionResults)
+	hasResults := slices.Contains(p.InboxOptions()[s.Cluster], config.OptionResults)
+	return hasResults || p.Local.Collect.Subdirectories(s, p.getsSubdirectories(p.Local.Collect, s))
 }
 
 // sendsTrees reports whether any outbox includes its subdirectories.

@@ -62,6 +62,8 @@ type Plan struct {
 	IsUserChosen bool
 	// ReadAll is the option --read-all, or nil if it is not given. No invitation has it.
 	ReadAll *bool
+
+	byDefault subdirectoryDefault
 }
 
 // Policy says what Apply does with a file that exists and has other content.
@@ -158,7 +160,7 @@ func (p Plan) configuration() string {
 				options = append(options, setting(name, value))
 			}
 		}
-		if p.Subdirectories {
+		if p.getsSubdirectories(p.Local.Collect, s) {
 			options = append(options, setting("subdirectories", "true"))
 		}
 		y.entry(collectors, i, withOptions(inboxEntry(s, p.collectorAddress(), options), config.InboxSchema(), p.Local.Collect.of(s)))
@@ -297,7 +299,7 @@ func (p Plan) listedInboxes() []Spool {
 	return slices.DeleteFunc(p.Inboxes(), func(s Spool) bool {
 		inToken := p.rights().Options[s.Cluster]
 		turnsOff := slices.ContainsFunc(p.Off[s.Cluster], func(option string) bool { return slices.Contains(inToken, option) })
-		if turnsOff || p.Local.Collect.needsEntry(s, p.Subdirectories) {
+		if turnsOff || p.Local.Collect.needsEntry(s, p.Subdirectories || p.byDefault.isForManaged) {
 			return false
 		}
 		return p.isDerived(s, keyring.ScopeCollect, p.CollectDirs) &&
@@ -325,6 +327,8 @@ func (p Plan) writeManaged(y *document) {
 		y.setting("  archive", p.Archive)
 		if p.Subdirectories && !p.rights().Subdirectories {
 			y.line("  subdirectories: true")
+		} else if p.byDefault.isForManaged && !p.rights().Subdirectories {
+			y.setting("  subdirectories", config.OnlyInboxes)
 		}
 	}
 }

@@ -95,7 +95,6 @@ func completeEach(ctx context.Context, p *instance.Plan, cfg *each.Config) (inbo
 			return "", nil, err
 		}
 		p.Notes = append(p.Notes, notes...)
-		p.Notes = append(p.Notes, suggestSubdirectories(node.Config.Collectors, inbox, *cfg)...)
 		p.Notes = append(p.Notes, suggestWorker(node.Config.Collectors, inbox, queryClusters(ctx, node))...)
 	}
 	if cfg.Grace > each.DefaultGrace {
@@ -273,17 +272,6 @@ func suggestWorker(inboxes []config.Collector, dir string, clusters map[string]h
 		if wouldGain && clusters[cluster].Mode == "one" && config.Resolve(col.Spool) == config.Resolve(dir) {
 			return []string{fmt.Sprintf("files wait in this inbox while the service is slow or stopped; to let other workers take them, "+
 				"run %s on each machine with an inbox for %s", cli.Suggest("add", "--collect", cluster+",worker"), cluster)}
-		}
-	}
-	return nil
-}
-
-// suggestSubdirectories returns a note if dir is an inbox whose subdirectories the service would skip.
-func suggestSubdirectories(inboxes []config.Collector, dir string, cfg each.Config) []string {
-	for _, col := range inboxes {
-		entersThem := cfg.Subdirectories || cfg.Ordered || col.BySender // each detects by_sender itself
-		if col.HasDirectories() && !entersThem && config.Resolve(col.Spool) == config.Resolve(dir) {
-			return []string{"this inbox accepts files in subdirectories, which the service skips; to process them, repeat the command with --subdirectories"}
 		}
 	}
 	return nil

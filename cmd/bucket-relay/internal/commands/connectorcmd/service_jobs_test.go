@@ -7,7 +7,6 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 func TestServiceOfEachChecksItsInbox(t *testing.T) {
@@ -41,24 +40,6 @@ func TestServiceOfEachSuggestsWorkerOnlyWhereItHelps(t *testing.T) {
 		got := fmt.Sprint(suggestWorker(inboxes, col.Spool, clusters))
 		if strings.Contains(got, ",worker") != (col.Spool == "/x/plain") {
 			t.Errorf("%s: got %s", col.Spool, got)
-		}
-	}
-}
-
-func TestServiceThatWouldSkipSubdirectoriesGetsANote(t *testing.T) {
-	dir := t.TempDir()
-	for _, c := range []struct {
-		inbox   config.Collector
-		cfg     each.Config
-		hasNote bool
-	}{
-		{config.Collector{Spool: dir, Subdirectories: true}, each.Config{}, true},
-		{config.Collector{Spool: dir, Subdirectories: true}, each.Config{Subdirectories: true}, false},
-		{config.Collector{Spool: dir, BySender: true}, each.Config{}, false},
-		{config.Collector{Spool: dir}, each.Config{}, false},
-	} {
-		if got := suggestSubdirectories([]config.Collector{c.inbox}, dir, c.cfg); (got != nil) != c.hasNote {
-			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }

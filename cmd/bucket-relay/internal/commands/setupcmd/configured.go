@@ -140,7 +140,7 @@ func (f flows) printSource(w io.Writer, s setup.Spool) {
 	if u.Ordered { // it cannot have subdirectories
 		printLine(w, "", "a subdirectory is reported as stuck")
 	} else if !u.Subdirectories {
-		printLine(w, "", "a subdirectory is reported as stuck, unless both ends have --subdirectories")
+		printLine(w, "", "a subdirectory is reported as stuck, unless you add --subdirectories")
 	}
 	if u.Copy != "" && !u.Tree && resultsCluster(f.config) == "" { // otherwise the files are probably jobs
 		printLine(w, "", "to copy the whole tree, append ,tree to --copy here and to --collect at the inbox")

@@ -27,6 +27,7 @@ type spoolFlags struct {
 	send, collect                []string // CLUSTER or CLUSTER=DIRECTORY; addTo removes the options
 	copy                         []string // CLUSTER=DIRECTORY
 	subdirectories, skipExisting bool
+	isGiven                      func(flag string) bool
 
 	// addTo sets the following fields.
 	options setup.LocalOptions
@@ -34,11 +35,12 @@ type spoolFlags struct {
 }
 
 func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
-	f := &spoolFlags{}
 	flags := cmd.Flags()
+	f := &spoolFlags{isGiven: flags.Changed}
 	flags.StringArrayVar(&f.send, "send", nil, "give the node an outbox, as `cluster[=directory][,option]...`; can be repeated")
 	flags.StringArrayVar(&f.collect, "collect", nil, "give the node an inbox, as `cluster[=directory][,option]...`; can be repeated")
-	flags.BoolVar(&f.subdirectories, "subdirectories", false, "also send and receive the files in subdirectories")
+	flags.BoolVar(&f.subdirectories, "subdirectories", false,
+		"include subdirectories, also for an outbox; a new copied directory or inbox does unless this is false")
 	cli.CompleteFlag(cmd, "send", cli.CompleteFromNode(lookup.CompleteClusters))
 	cli.CompleteFlag(cmd, "collect", cli.CompleteFromNode(lookup.CompleteClusters))
 	return f
@@ -48,6 +50,9 @@ func addSpoolFlags(cmd *cobra.Command) *spoolFlags {
 // cluster. The function "resolve" checks and normalizes a directory.
 func (f *spoolFlags) addTo(inv *setup.Invitation, resolve func(string) (string, error)) error {
 	inv.Subdirectories = inv.Subdirectories || f.subdirectories
+	if f.isGiven("subdirectories") {
+		inv.NoSubdirectories = !f.subdirectories
+	}
 	if err := f.extractOptions(inv, resolve); err != nil {
 		return cli.Usage(err)
 	}
@@ -214,7 +219,7 @@ func confirmSetup(ctx context.Context, c cli.Call) error {
 
 func noteSkippedDirs(w io.Writer, dir string, content setup.Content) {
 	if content.SkippedDirs > 0 {
-		fmt.Fprintf(w, "note: %s contains %s, whose files are sent only with --subdirectories on both machines\n",
+		fmt.Fprintf(w, "note: %s contains %s, whose files are sent only with --subdirectories\n",
 			dir, console.Count(content.SkippedDirs, "subdirectory", "subdirectories"))
 	}
 }

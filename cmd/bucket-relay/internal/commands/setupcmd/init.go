@@ -157,7 +157,8 @@ func planInit(ctx context.Context, c *cli.Call, spools *spoolFlags, network *net
 	}
 	startsAlone := len(p.Seeds) == 0 && p.Expect == 0
 	p.FormsOnce = startsAlone && p.KnowsDataDir() // a node that cannot find its permit would never form the network
-	if p.IsKeyNew && m.start && !m.force {        // without --start, scripts may rely on a second run failing
+	p = p.WithDefaultSubdirectories()
+	if p.IsKeyNew && m.start && !m.force { // without --start, scripts may rely on a second run failing
 		p = p.WithExistingKey()
 	}
 	return p, nil

@@ -34,8 +34,8 @@ It contains a new token that is tied to NAME and permits only the given
 clusters. The site gets an outbox for each --send and an inbox for each
 --collect. The cluster '*' permits all clusters and creates no directory.
 CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
-override. The invitation also carries --subdirectories. To change a site's
-clusters or options later, use 'bucket-relay sites set'.
+override. The invitation also carries --subdirectories or --subdirectories=false.
+To change a site's clusters or options later, use 'bucket-relay sites set'.
 
 The invitation admits one machine. In a cluster of mode all, senders queue files
 for the site from now on, until it joins or you revoke the invitation.

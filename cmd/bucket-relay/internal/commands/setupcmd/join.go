@@ -110,6 +110,7 @@ its hub, --renew moves the site to the new network at its next start.`,
 			plan.Management = machine.management(c, plan, *unmanaged)
 			plan.KeepInvitedOptions()
 		}
+		plan = plan.WithDefaultSubdirectories()
 		for _, s := range plan.UnorderedCopies() {
 			fmt.Fprintf(c.Stderr, "warning: the invitation asks for ordered delivery to %s, but the files of --copy arrive in any order; use --send to keep the order\n", s.Cluster)
 		}

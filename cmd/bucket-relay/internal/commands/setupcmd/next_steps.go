@@ -115,7 +115,6 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 
 // firstInvitation returns the flags that invite the other end of a plan's first directory, or "" if it has no directory.
 func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
-	var hasSubdirectories bool
 	switch sources := slices.Concat(p.Outboxes(), p.CopyDirs); {
 	case len(sources) > 0 && resultsCluster(cfg) != "":
 		purpose = "Invite the workers that process these files"
@@ -123,17 +122,15 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	case len(p.Collect) > 0:
 		purpose = "Invite a machine that sends files here"
 		flags = "--send " + config.ShellWord(p.Collect[0])
-		hasSubdirectories = p.CollectsSubdirectories(p.Inboxes()[0])
+		if p.Local.Collect.Subdirectories(p.Inboxes()[0], p.Subdirectories) { // the default is no reason to empty an outbox's subdirectories
+			flags += " --subdirectories"
+		}
 		if p.Local.Collect.HasTree(p.Inboxes()[0]) {
 			purpose += "; it then joins with --copy " + p.Collect[0] + "=DIRECTORY,tree"
 		}
 	case len(sources) > 0:
 		purpose = "Invite a machine that receives these files"
 		flags = "--collect " + config.ShellWord(sources[0].Cluster)
-		hasSubdirectories = uploaderAt(cfg, sources[0].Path).Subdirectories
-	}
-	if hasSubdirectories {
-		flags += " --subdirectories"
 	}
 	return purpose, flags
 }

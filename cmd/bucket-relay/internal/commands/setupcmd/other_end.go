@@ -157,6 +157,9 @@ func (e otherEnd) senders(cluster string) (names []string) {
 // steps returns the commands for one directory. own is its flag, other is the flag of the other end, and peers has
 // the nodes that already are the other end.
 func (e otherEnd) steps(o setup.Opened, own, other string, peers []string) []nextStep {
+	if own == "--collect" && o.IsNew && !o.AsksSubdirectories {
+		o.Subdirectories = o.GainsResults // the default is no reason to empty an outbox's subdirectories
+	}
 	if !o.GainsTree {
 		return e.basicSteps(o, own, other, peers)
 	}
