@@ -60,7 +60,7 @@ run_anywhere() {
     */srv/A*) expect_exit a 0 "$1" ;;
     */srv/B*) expect_exit b 0 "$1" ;;
     *)
-      expect_exit a 0 "$1" 'only (on )?a member|; run the command on (a|each) member' &
+      expect_exit a 0 "$1" 'only (on )?a member|[;,] run the command on (a|each) member' &
       site=$!
       expect_exit b 0 "$1"
       wait "$site"

@@ -240,6 +240,12 @@ func TestInvitedSiteGetsTheFilesFromBeforeItsJoin(t *testing.T) {
 		for _, sender := range []*resident{hub, office} {
 			sender.awaitStatus("shop-1 is invited", "sites revoke shop-1")
 		}
+		others, _ := hub.network.Others()
+		for _, other := range others {
+			if other.KnownBy != "" { // the history would count as incomplete without its response
+				t.Errorf("the hub would query %s, which has not joined", other.Name)
+			}
+		}
 
 		replaced, err := hub.adminClient().ReplaceSite(t.Context(), "shop-2", httpapi.SiteReplacement{})
 		w.must(err)

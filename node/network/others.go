@@ -101,7 +101,7 @@ func (n *Network) nonMembers(known map[string]bool) (others []Other) {
 	for _, cl := range table.Clusters {
 		for _, c := range cl.Collectors {
 			node := cmp.Or(c.Node, string(c.ID))
-			if known[node] {
+			if known[node] || c.IsReservation() { // an invited site has no node before it joins
 				continue
 			}
 			known[node] = true
