@@ -58,6 +58,7 @@ func (*problemParts) BriefAbsences() []network.MemberProblem  { return nil }
 func (*problemParts) Members() (httpapi.Members, error)       { return httpapi.Members{}, nil }
 func (*problemParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }
 func (*problemParts) InvitedPools() []httpapi.InvitedPool     { return nil }
+func (*problemParts) AwaitedSites() []network.AwaitedSite     { return nil }
 func (*problemParts) InsecureWarning() string                 { return "" }
 func (*problemParts) Guard() *keyring.Guard                   { return nil }
 

@@ -117,10 +117,12 @@ func TestWorkerExitsWhenItsDirectoryIsGone(t *testing.T) {
 	f := newFarm(t)
 	worker := f.startWorker(copyJob...)
 	dir := f.workerDirs()[0]
+	worker.send(syscall.SIGSTOP) // a worker that sees a part of its directory rightly keeps that part
 	nodetest.Within(t, waitLimit, "the removal", func() (bool, string) {
-		err := os.RemoveAll(dir) // the worker may create a file meanwhile
+		err := os.RemoveAll(dir) // the worker may create a file before the signal arrives
 		return err == nil, fmt.Sprint(err)
 	})
+	worker.send(syscall.SIGCONT)
 	code := worker.awaitEnd(waitLimit).ExitCode()
 	if code != 1 || !strings.Contains(worker.output(), "is gone; start the worker again") || slices.Contains(f.workerDirs(), dir) {
 		t.Errorf("exit code %d\n%s", code, worker.tail())
