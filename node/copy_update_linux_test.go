@@ -1,8 +1,10 @@
 package node
 
 import (
+	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -112,6 +114,81 @@ func TestConsumerThatTakesTheWholeInboxCausesNoRefill(t *testing.T) {
 		hub.wantWaited(2, 0)
 		shop.wantInboxEntries(1)
 	})
+}
+
+func TestPlainInboxIsRefilledOnAReplacedMachine(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		lost     [][]string // the directories that are new at each start
+		settings string     // of the last start
+		want     int
+	}{
+		"new machine":             {[][]string{{"data", "in"}}, "", 2},
+		"new machine with tree":   {[][]string{{"data", "in"}}, ", tree: true", 2},
+		"new machine of consumer": {[][]string{{"data", "in"}}, ", on_conflict: suffix", 1},
+		"new node":                {[][]string{{"data"}}, "", 1},
+		"new disk, then new node": {[][]string{{"in"}, {"data"}}, "", 1},
+	} {
+		simnet.Run(t, name, func(t *testing.T) {
+			w, hub := copyingHub(t, "")
+			shop := w.addShop("shop", "")
+			hub.putAged("out/taken", "one", 0)
+			hub.putAged("out/kept", "two", 0)
+			hub.wantWaited(2, 0)
+			w.must(os.Remove(filepath.Join(shop.dir, "in", "taken")))
+			hub.stop()
+			hub.start()
+			for _, dirs := range c.lost {
+				shop.stop()
+				for _, dir := range dirs {
+					w.must(os.RemoveAll(filepath.Join(shop.dir, dir)))
+				}
+				w.must(os.MkdirAll(filepath.Join(shop.dir, "in"), 0o750))
+				shop.putAged("in/kept", "two", 7)
+				replaced, err := hub.adminClient().ReplaceSite(t.Context(), "shop", httpapi.SiteReplacement{})
+				w.must(err)
+				w.must(os.WriteFile(filepath.Join(shop.dir, "secret"), []byte(replaced.Token.Text), 0o600))
+				shop.editSettings("spool: in", "spool: in"+c.settings)
+				shop.start()
+				w.awaitOK(shop)
+				hub.wantWaited(2, 0)
+			}
+			shop.wantInboxEntries(c.want)
+		})
+	}
+}
+
+func TestInvitedSiteDelaysNoOtherInbox(t *testing.T) {
+	t.Parallel()
+	for _, tree := range []string{"", ", tree: true"} {
+		simnet.Run(t, "copy"+tree, func(t *testing.T) {
+			w, hub := copyingHub(t, ", copy_buffer: 1MiB"+tree)
+			_, err := hub.adminClient().NewToken(t.Context(), httpapi.TokenRequest{Site: "absent", Valid: "720h", Scopes: []string{"collect:prices"}, Reserve: true})
+			w.must(err)
+			shop := w.addShop("shop", tree)
+			for _, name := range []string{"a", "b", "c", "d"} {
+				began, content := time.Now(), strings.Repeat(name, 600_000)
+				hub.putAged("out/"+name, content, 1)
+				shop.awaitCopy(name, content)
+				if took := time.Since(began); took > 30*time.Second {
+					t.Errorf("%s took %v", name, took)
+				}
+			}
+			const want = "absent has not joined yet"
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			var unasked []httpapi.UnaskedInbox
+			_, _ = hub.adminClient().Wait(ctx, httpapi.Wait{}, func(s httpapi.Waited) { unasked = s.Directories[0].Unasked }) // it times out
+			if len(unasked) != 1 || !strings.Contains(unasked[0].Reason, want) || !strings.Contains(unasked[0].Reason, "sites revoke absent") {
+				t.Errorf("got %+v", unasked)
+			}
+			if tree != "" {
+				hub.awaitOutbox(want, func(s httpapi.Spool) bool {
+					return strings.Contains(s.Reason, want) && strings.Contains(s.Remedy, "sites revoke absent")
+				})
+			}
+		})
+	}
 }
 
 func TestConsumerThatRemovesTheNextVersionUnreadGetsItAgain(t *testing.T) {

@@ -153,10 +153,10 @@ type InboxState struct {
 	Accepts  spool.Acceptance
 	Updates  bool   // see CollectorConfig.Updates
 	Replaces bool   // it has the option tree or replace
-	ID       string // empty unless Replaces is set
+	ID       string // empty unless Replaces or Updates is set
 }
 
-// WithInboxID makes the collector of an inbox that replaces files state its id. ledger returns nil until the inbox is open.
+// WithInboxID makes the collector of an inbox that replaces or updates files state its id. ledger returns nil until the inbox is open.
 func WithInboxID(collector http.Handler, ledger func() *spool.SpoolID) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == methodWho {

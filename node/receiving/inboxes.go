@@ -178,7 +178,7 @@ func (in *Inboxes) Open(
 		Jobs:           in.newJobs(r, log),
 		Pause:          func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
-	if c.IsMirror() {
+	if c.IsMirror() || c.Updates() {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)
 	}
 	r.server = access.NewServer(context.Background(), handler, log)

@@ -106,6 +106,9 @@ func (q *inboxQueries) reportChange(tallies *copydir.Tallies, report func(inboxR
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	next := inboxReport{accepts: q.state.Accepts, inbox: copydir.Inbox{Updates: q.state.Updates}}
+	if q.state.ID != "" {
+		next.inbox.Machine = copydir.Machine{Node: q.Node, Disk: q.state.ID}
+	}
 	if q.state.Replaces {
 		next.inbox.ID = q.Node + "/" + q.state.ID
 		next.inbox.Rollbacks = tallies.Confirmed(q.to.TableID).Rollbacks
@@ -194,11 +197,31 @@ func (w *inboxWatch) firstQuery(q *inboxQueries) {
 	for began, isLogged := time.Now(), false; err != nil && q.ctx.Err() == nil; {
 		if !isLogged && !q.isOptional && time.Since(began) >= unansweredTime {
 			isLogged = true
-			w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", q.queue(), "err", err, "remedy", "check its node and its link")
+			w.logUnanswered(q, err)
 		}
 		await.Sleep(q.ctx, backoff.Next(retry.Rejected))
 		err = w.queryInTurn(q)
 	}
+}
+
+func (w *inboxWatch) logUnanswered(q *inboxQueries, err error) {
+	if q.IsReservation() {
+		w.log.Info("an invited site has not joined yet, so its files wait", "queue", q.queue())
+		return
+	}
+	w.log.Warn("cannot ask an inbox whether it needs the current files, will retry", "queue", q.queue(), "err", err, "remedy", "check its node and its link")
+}
+
+// isReserved reports whether a queue belongs to an invited site that has not opened its inbox yet.
+func (w *inboxWatch) isReserved(queue string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for in := range w.watched {
+		if in.IsReservation() && in.queue() == queue {
+			return true
+		}
+	}
+	return false
 }
 
 // queryInTurn is query within the limit of maxInboxQueries.
@@ -313,13 +336,18 @@ func (r *recheck) isOverdue() bool {
 }
 
 // unasked returns the inboxes that may replace files and have not responded in the latest round.
-func (r *recheck) unasked(render func(message.Text) string) (all []httpapi.UnaskedInbox) {
+func (r *recheck) unasked(queues func() []delivery.QueueStatus, render func(message.Text) string) (all []httpapi.UnaskedInbox) {
 	if r.round == nil || !r.round.isDone() {
 		return nil
 	}
 	for _, result := range r.round.failed {
 		name := render(message.Format("%s", message.Queue(result.inbox.queue())))
-		all = append(all, httpapi.UnaskedInbox{Collector: string(result.inbox.ID), Name: name, Reason: result.err.Error()})
+		reason := result.err.Error()
+		if result.inbox.IsReservation() {
+			cause, remedy := explainUnjoined(queues(), result.inbox.queue())
+			reason = render(message.Format("%s; %s", cause, remedy))
+		}
+		all = append(all, httpapi.UnaskedInbox{Collector: string(result.inbox.ID), Name: name, Reason: reason})
 	}
 	slices.SortFunc(all, func(a, b httpapi.UnaskedInbox) int { return cmp.Compare(a.Name, b.Name) })
 	return all

@@ -126,8 +126,7 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 				message.Queue(slices.Min(st.Unlisted)), message.Run("queue ls")), intake.Count{N: st.Backlog.Files})
 	}
 	if len(st.Unasked) > 0 && st.Unanswered > 0 && time.Since(st.Backlog.Oldest) >= uncomparedTime {
-		warn("unasked", "files wait in the copied directory, because an inbox has not yet responded whether it accepts a tree",
-			message.Format("check the node and the link of %s; the node's log has the error", message.Queue(slices.Min(st.Unasked))), intake.Count{N: st.Backlog.Files})
+		all = append(all, subject.Issue("unasked", c.unaskedCondition(s)).Affecting(st.Backlog.Files, time.Time{}))
 	}
 	for _, d := range st.Dropped {
 		all = append(all, subject.Issue("dropped "+d.Target, droppedCondition(s.Name, d)).Affecting(d.Files, time.Time{}))
@@ -146,6 +145,16 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 			message.Of("retry or remove the dead letters, let the consumer process its files, or raise copy_buffer"), intake.Count{N: st.Backlog.Files})
 	}
 	return all
+}
+
+// unaskedCondition explains why the files of a tree wait. It prefers an inbox that has joined, because that is a fault.
+func (c *copying) unaskedCondition(s Status) spool.Condition {
+	if joined := slices.DeleteFunc(slices.Clone(s.Copy.Unasked), c.inboxes.isReserved); len(joined) > 0 {
+		return spool.Waiting(spool.CodeCopy, "files wait in the copied directory, because an inbox has not yet responded whether it accepts a tree",
+			message.Format("check the node and the link of %s; the node's log has the error", message.Queue(slices.Min(joined))))
+	}
+	cause, remedy := explainUnjoined(s.Queues, slices.Min(s.Copy.Unasked))
+	return spool.Waiting(spool.CodeCopy, message.Format("files wait in the copied directory, because %s", cause), remedy)
 }
 
 func droppedCondition(outboxName string, d copydir.Dropped) spool.Condition {

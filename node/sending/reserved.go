@@ -35,6 +35,15 @@ func reservedCondition(q delivery.QueueStatus, table fsm.Table) spool.Condition 
 	return waiting
 }
 
+// explainUnjoined says why the reserved inbox of a queue does not respond.
+func explainUnjoined(queues []delivery.QueueStatus, queue string) (cause, remedy message.Text) {
+	site := "SITE"
+	if i := slices.IndexFunc(queues, func(q delivery.QueueStatus) bool { return q.Name == queue }); i >= 0 {
+		site = cmp.Or(queues[i].NodeName, site)
+	}
+	return message.Format("%s has not joined yet, or has not opened its inbox", message.Site(site)), httpapi.AwaitedRemedy(site)
+}
+
 // otherInboxRemedy returns the remedy for the queue of an invitation whose site has registered another id, as after a
 // rename. It returns nil in other cases.
 func otherInboxRemedy(q stranded) message.Text {

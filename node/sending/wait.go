@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -227,7 +228,7 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	d := w.drains[v.role]
 	check := w.rechecks[v.role]
 	isRechecked := check.advance(d.state())
-	out.Unasked = check.unasked(w.render)
+	out.Unasked = check.unasked(sync.OnceValue(v.role.uploader.Status), w.render)
 	drained := d.state()
 	guessed := d.guessed()
 	s := w.o.statusOf(v)

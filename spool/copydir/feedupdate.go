@@ -60,10 +60,19 @@ func (u *feedUpdater) update(ctx context.Context, asked requests) error {
 // updateInbox applies a value from [Copier.SetInbox] to the main feed of its target.
 func (u *feedUpdater) updateInbox(f *ledger.Feed, in Inbox) {
 	replaces := in.ID != ""
-	if f.IsLate && in.Updates && !replaces {
+	isReplaced := in.Machine.Replaces(f.Machine)
+	if isNew := f.IsLate || isReplaced; isNew && in.Updates && !replaces {
 		u.logger.Info("sending the current files to a new inbox", "queue", f.Target)
+		refill := &ledger.Feed{OmitsSkipped: true}
+		if isReplaced {
+			refill.DueFrom = u.skipBacklog(f.Target)
+		}
 		u.unsettle(f.Target)
-		u.startRefill(f, &ledger.Feed{OmitsSkipped: true})
+		u.startRefill(f, refill)
+	}
+	if in.Machine.Disk != "" && in.Machine != f.Machine {
+		f.Machine = in.Machine
+		u.ledger.SetFeed(f)
 	}
 	if f.IsLate || f.Updates != in.Updates {
 		f.IsLate = false
@@ -75,16 +84,16 @@ func (u *feedUpdater) updateInbox(f *ledger.Feed, in Inbox) {
 		u.ledger.SetFeed(f)
 	}
 	if hasChanged := in.ID != f.Inbox || in.Rollbacks != f.Rollbacks; replaces && hasChanged {
-		u.refill(f, in)
+		u.refill(f, in, isReplaced)
 	}
 }
 
 // refill stores the new identity of an inbox, and starts a feed for the current files that the inbox lacks.
-func (u *feedUpdater) refill(f *ledger.Feed, in Inbox) {
+func (u *feedUpdater) refill(f *ledger.Feed, in Inbox, isReplaced bool) {
 	l := u.ledger
 	isNew := f.Inbox == ""
 	hasNewDisk := !strings.HasPrefix(in.ID, f.Inbox) && !strings.HasPrefix(f.Inbox, in.ID)
-	hasLostFiles := hasNewDisk || in.Rollbacks > f.Rollbacks
+	hasLostFiles := isReplaced || hasNewDisk || in.Rollbacks > f.Rollbacks
 	f.Inbox = in.ID
 	f.Rollbacks = in.Rollbacks
 	l.SetFeed(f)

@@ -40,7 +40,11 @@ type Inbox struct {
 	Updates   bool   // a new version replaces the earlier one, and no other file
 	ID        string // changes with its disk; "" unless the inbox is a mirror, with the option tree or replace
 	Rollbacks int64  // from the [spool.Tally] of a mirror
+	Machine   Machine
 }
+
+// Machine is [ledger.Machine].
+type Machine = ledger.Machine
 
 // Route applies Selection and Admit to a file.
 func (r *Routes) Route(f intake.File) intake.File {

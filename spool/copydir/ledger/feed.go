@@ -68,6 +68,8 @@ type Feed struct {
 	// IsLate, in LaneNormal, reports that the inbox has joined after some entries, and has yet to respond. Version 0.12.0
 	// did not set it, so an upgrade starts no refill.
 	IsLate bool `json:"late,omitempty"`
+	// Machine, in LaneNormal, is where the inbox last responded. Version 0.12.0 did not set it.
+	Machine Machine `json:"machine,omitzero"`
 	// Accepts is what the inbox last stated. Only LaneNormal of a tree has it.
 	Accepts spool.Acceptance `json:"accepts,omitempty"`
 	IsEnded bool             `json:"ended,omitempty"`
@@ -258,4 +260,17 @@ func (l *Ledger) storeDropped(d Dropped) {
 		all = slices.Delete(all, i, i+1)
 	}
 	l.dropped = slices.Concat(all, []Dropped{d})
+}
+
+// Machine identifies the node and the disk of an inbox. It is zero if the inbox states no id.
+type Machine struct {
+	Node string `json:"node"`
+	Disk string `json:"disk"` // changes with the inbox's ledger
+}
+
+// Replaces reports whether m is another machine than old. A new disk alone may be a consumer that has taken the whole
+// directory, and a new node alone has only lost its data directory.
+func (m Machine) Replaces(old Machine) bool {
+	areKnown := m.Disk != "" && old.Disk != ""
+	return areKnown && m.Node != old.Node && m.Disk != old.Disk
 }

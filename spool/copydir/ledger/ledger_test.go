@@ -18,7 +18,8 @@ const compactedLine = `{"format":1,"outbox":"box","head":3,"set_up":{"at":"2000-
 	`"stamp":9,"size":5,"version":1,"absent_at":6,"read":true,"skipped":true,"missed":true,"unaccepted":"c@z",` +
 	`"executable":true,"damage":{"found":true,"modified":4,"holders":"c@w"}}]},` +
 	`"feeds":[{"target":"c@x","cursor":2,"settled":1,"joined":1,"left":2,"inbox":"disk","rollbacks":1,` +
-	`"keeps_versions":true,"accepts":1,"fresh":true,"doubted":true,"omits_skipped":true,"due_from":1,` +
+	`"keeps_versions":true,"updates":true,"late":true,"machine":{"node":"n","disk":"d"},` +
+	`"accepts":1,"fresh":true,"doubted":true,"omits_skipped":true,"due_from":1,` +
 	`"delivered":{"large":1}},{"target":"c site","lane":"awaited","cursor":1}],` +
 	`"dropped":[{"target":"c@v","files":1,"oldest":"2000-01-01T00:00:00Z","at":"2000-01-02T00:00:00Z"}],` +
 	`"withheld":[{"file":"f","name":"a","version":1,"size":5,"digest":"2cf24dba5fb0a30e26e83b2ac5b9e29e",` +
