@@ -185,6 +185,7 @@ func (in *Inbox) Warnings() (warnings []string) {
 	}
 	if paths := in.counts.firstBeside.Load(); paths != nil {
 		warnings = append(warnings, fmt.Sprintf("copied files have met other files under their names, and both are kept (example: %q and %q); "+
+			"a file may have been edited in the inbox; compare them, and remove the file that you do not need; "+
 			"if several machines copy to this inbox, give it the option by-sender", paths[0], paths[1]))
 	}
 	return warnings
