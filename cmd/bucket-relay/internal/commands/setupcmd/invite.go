@@ -61,9 +61,8 @@ With --replace, the invitation is for the next device of an existing site, even 
 revoked one. It has the site's current rights and options, and those that --send
 and --collect add. All other tokens of the site are revoked at once, so run the
 command when the old device is no longer needed. Files for the site wait until
-the new device starts and takes over its name and its inboxes. The network
-does not know the old device's directories or its --server addresses, so give
-them again.
+the new device starts and takes over its name and its inboxes. Give the old
+device's directories and --server addresses again, as the network lacks them.
 
 With --member, the invitation contains the network key, and this member's
 webhooks and expectations. Run the command on a member's machine, as a user who
@@ -275,20 +274,25 @@ func chooseSiteServers(c *cli.Call, inv *setup.Invitation, members []httpapi.Mem
 // printJoinCommands prints the commands for the invited machine, with a placeholder for each directory that it may choose.
 func printJoinCommands(ctx context.Context, c *cli.Call, inv setup.Invitation) {
 	var moved, copied, collected string
-	inboxes := sync.OnceValue(func() []httpapi.Spool { return queryInboxes(ctx, c.Node) })
+	spools := sync.OnceValue(func() []httpapi.Spool { return querySpools(ctx, c.Node) })
 	for _, s := range withDirectories(inv.Send, inv.SendDirs) {
 		if s.Path != "" {
 			continue
 		}
 		moved += " --send " + s.Cluster + "=DIRECTORY"
 		copied += " --copy " + s.Cluster + "=DIRECTORY"
-		if countTrees(inboxes(), s.Cluster) > 0 {
+		if countTrees(spools(), s.Cluster) > 0 {
 			copied += ",tree"
 		}
 	}
 	for _, s := range withDirectories(inv.Collect, inv.CollectDirs) {
-		if s.Path == "" {
-			collected += " --collect " + s.Cluster + "=DIRECTORY"
+		if s.Path != "" {
+			continue
+		}
+		collected += " --collect " + s.Cluster + "=DIRECTORY"
+		isPlain := len(inv.Options[s.Cluster]) == 0 // an option such as processed excludes tree
+		if isPlain && copiesTree(spools(), s.Cluster) {
+			collected += ",tree"
 		}
 	}
 	const command = "  sudo bucket-relay join %s.invite%s --start\n"

@@ -362,8 +362,13 @@ const treeHelp = `With the option tree on both --copy and --collect, subdirector
 empty directories and the executable bit arrive too, and new versions replace
 older ones. Give it to an inbox only if you trust its senders.`
 
-// queryInboxes returns the inboxes that a node can list quickly. A site knows only its own inboxes.
+// queryInboxes returns the inboxes that a node can list quickly.
 func queryInboxes(ctx context.Context, node *httpapi.Client) []httpapi.Spool {
+	return slices.DeleteFunc(querySpools(ctx, node), func(s httpapi.Spool) bool { return s.Inbox == nil })
+}
+
+// querySpools returns the spools that a node can list quickly. A site knows only its own spools.
+func querySpools(ctx context.Context, node *httpapi.Client) []httpapi.Spool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	all, _ := node.SpoolsOfAll(ctx) // an error only makes the advice less specific
@@ -371,13 +376,20 @@ func queryInboxes(ctx context.Context, node *httpapi.Client) []httpapi.Spool {
 	for _, n := range all.Nodes {
 		spools = append(spools, n.Spools...)
 	}
-	return slices.DeleteFunc(spools, func(s httpapi.Spool) bool { return s.Inbox == nil })
+	return spools
+}
+
+// copiesTree reports whether a directory with the option tree is known to be copied to a cluster.
+func copiesTree(spools []httpapi.Spool, cluster string) bool {
+	return slices.ContainsFunc(spools, func(s httpapi.Spool) bool {
+		return s.Copy != nil && slices.Contains(s.Clusters, cluster) && slices.Contains(s.Options, "tree")
+	})
 }
 
 // countTrees counts the inboxes of a cluster that are known to have the option tree.
-func countTrees(inboxes []httpapi.Spool, cluster string) (n int) {
-	for _, s := range inboxes {
-		if s.Inbox.Cluster == cluster && slices.Contains(s.Options, "tree") {
+func countTrees(spools []httpapi.Spool, cluster string) (n int) {
+	for _, s := range spools {
+		if s.Inbox != nil && s.Inbox.Cluster == cluster && slices.Contains(s.Options, "tree") {
 			n++
 		}
 	}
