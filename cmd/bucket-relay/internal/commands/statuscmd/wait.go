@@ -40,10 +40,11 @@ all outboxes and copied directories of the node.
 
 A file that was written in place normally leaves when it has been unchanged for
 10s. The command shortens that default to a second, if the node can see that the
-file is closed.
+file is closed. That can split a file whose writer still reopens it, so run the
+command after the writer has finished.
 
-The node asks each inbox with replace or tree whether it is new or has returned
-to a snapshot, and awaits its refill. If such an inbox is off and no file is to
+The node asks each inbox whether it is new or has returned to a snapshot, and
+awaits any refill. If an inbox with replace or tree is off and no file is to
 go, the command succeeds and says that it could not ask.
 
 The command fails if the relay has left out an entry by its own guess, such as a
@@ -56,7 +57,8 @@ system files and drafts that are still being written fail only with --strict.
 With --verify, the node also compares every other file of a copied directory
 with each inbox, by the SHA-256 of what is on both disks now. That changes no
 file. Use --verify --strict before you delete the originals; it also fails if a
-file has appeared or changed since.
+file has appeared or changed since. Further files in an inbox are ignored,
+because deletions and renames are not propagated.
 
 With --repair, the node also sends the files that are missing or differ, lists
 them, and compares them again. They replace the inbox's files at the same paths,
