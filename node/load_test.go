@@ -29,6 +29,8 @@ func TestPreflightProblemsIncludeUnavailableAddresses(t *testing.T) {
 	taken.HTTP = ln.Addr().String()
 	if ps := (preflight.Check{Config: taken}).Problems(t.Context()); len(ps) != 1 || !strings.Contains(ps[0].Message, "http: port") || !strings.Contains(ps[0].Message, "in use") {
 		t.Errorf("port in use: %v", ps)
+	} else if !strings.Contains(ps[0].Remedy, "--http") {
+		t.Errorf("the remedy lacks the flag: %s", ps[0].Remedy)
 	}
 	taken.HTTP = "192.0.2.77:10088" // reserved for documentation (RFC 5737)
 	if ps := (preflight.Check{Config: taken}).Problems(t.Context()); len(ps) != 1 || !strings.Contains(ps[0].Message, "192.0.2.77 is not an address of this machine") {

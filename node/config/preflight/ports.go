@@ -26,7 +26,7 @@ func checkBindable(ctx context.Context, c config.Config) config.Problems {
 		err := probe(ctx, l)
 		switch {
 		case dial.Is(err, syscall.EADDRINUSE):
-			ps.Add(l.At, message.Of("stop the program that uses it, or choose another port"), "%s: port %d is in use", l.Role, l.Port)
+			ps.Add(l.At, inUseRemedy(l.Role), "%s: port %d is in use", l.Role, l.Port)
 		case dial.Is(err, syscall.EADDRNOTAVAIL):
 			ps.Add(l.At, message.Of("use an address of this machine, or 0.0.0.0 for every interface"), "%s: %s is not an address of this machine", l.Role, l.Host)
 		case dial.Is(err, syscall.EACCES):
@@ -36,6 +36,16 @@ func checkBindable(ctx context.Context, c config.Config) config.Problems {
 		}
 	}
 	return ps
+}
+
+func inUseRemedy(role string) message.Text {
+	const remedy = "stop the program that uses it, or choose another port"
+	switch role {
+	case "http", "raft", "gossip":
+		return message.Of(remedy + " with --" + role + " HOST:PORT or the setting " + role)
+	default:
+		return message.Of(remedy)
+	}
 }
 
 // privilegedPorts reports the ports that root's probe can bind, but the service cannot.
