@@ -186,7 +186,8 @@ func selectorOf(f httpapi.DeadFilter) outbox.DeadSelector {
 	return func(e outbox.DeadEntry) bool {
 		cluster, collector, _ := strings.Cut(e.Queue, "@")
 		mayHaveName := e.Name == "" || hasName(httpapi.DeadFile{Name: e.Name})
-		return mayHaveName && inQueue(httpapi.DeadFile{Cluster: cluster, Collector: collector})
+		mayBeInQueue := e.Queue == "" || inQueue(httpapi.DeadFile{Cluster: cluster, Collector: collector})
+		return mayHaveName && mayBeInQueue
 	}
 }
 
