@@ -4,6 +4,7 @@ package systemtest
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -40,7 +41,9 @@ func TestFullDiskGivesUpPreviousVersions(t *testing.T) {
 	if r.begin(versionOf(1, 2<<20, "")); len(r.cached()) == 0 {
 		t.Fatal("the outbox keeps no version")
 	}
+	signalProcess(t, r.up, syscall.SIGSTOP) // otherwise the filler could take the space that the node frees
 	fillBytes(t, r.mkdir("disk/other"))
+	signalProcess(t, r.up, syscall.SIGCONT)
 	nodetest.Within(t, waitLimit, "an empty cache", func() (bool, string) { return len(r.cached()) == 0, fmt.Sprint(r.cached()) })
 	r.wantWhole("a file in the space of the cache", versionOf(1, 1<<20, ""))
 }

@@ -184,9 +184,19 @@ func (r *releasedTree) awaitCopies(dir string, n int) {
 // awaitDelivered waits until the inbox "tree" has some entries, and the sender has all receipts.
 func (r *releasedTree) awaitDelivered(names ...string) {
 	r.t.Helper()
-	r.copier.command("wait") // makes the sender query the inboxes at once
+	r.wait() // makes the sender query the inboxes at once
 	r.awaitEntries(r.tree.inboxes[0], names...)
-	r.copier.command("wait")
+	r.wait()
+}
+
+// wait runs the command wait, which may fail only for the entries that the inbox "plain" does not accept.
+func (r *releasedTree) wait() {
+	r.t.Helper()
+	code, out, errText := r.copier.runCommand("wait")
+	lacksTree := code == 1 && strings.Contains(out, "for an inbox without tree") && strings.Contains(errText, "has left out entries")
+	if code != 0 && !lacksTree {
+		r.t.Fatalf("wait: exit code %d\n%s%s", code, out, errText)
+	}
 }
 
 func (w *world) awaitEntries(in *inbox, names ...string) {
