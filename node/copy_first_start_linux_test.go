@@ -82,7 +82,7 @@ func runPathEdit(t *testing.T, test func(p pathEdit)) {
 		for _, setting := range []string{"needs_record: true", "needs_record: false"} {
 			simnet.Run(t, name+" with "+setting, func(t *testing.T) {
 				w, hub := copyingHub(t, "")
-				hub.reloadEdited("copy: out,", "copy: out, "+setting+",")
+				hub.reloadEdited("copy: out,", "copy: out, settle: 1s, "+setting+",")
 				p := pathEdit{world: w, hub: hub, shop: w.addShop("shop", ""), edit: edit}
 				p.write("out", "README", "a", "b")
 				nodetest.MustWrite(t, p.path("out/empty"), "")
