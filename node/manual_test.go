@@ -74,6 +74,7 @@ func TestCurlLinesOfTheManual(t *testing.T) {
 	}
 	dir, home := t.TempDir(), t.TempDir()
 	cfg := relayConfig(t, dir, "nil")
+	cfg.Insecure = true // as a node without a network key needs it to serve the host n1
 	n := mustOpen(t, cfg)
 	nodetest.Eventually(t, "the inbox is open", func() (bool, string) { return n.reporter.Blocked() == "", n.reporter.Blocked() })
 	to, lost := lossyProxy(t, fmt.Sprintf("127.0.0.1:%d", cfg.Collectors[0].Port))

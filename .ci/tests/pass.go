@@ -119,6 +119,8 @@ func (r *runner) plan(p pass) (plan, error) {
 		everything.env = append(everything.env, "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
 		// Timers of testing/synctest crash the detector on two processors (golang/go#78156).
 		everything.flags = append(everything.flags, "-race", "-cpu", "1", "-shuffle", "on")
+		// The package node needs about 20 minutes of processor time under the detector. Only a hang may reach the limit.
+		everything.flags = append(everything.flags, "-timeout", "40m")
 		return everything, nil
 	case rootPass, gatePass:
 		// The packages share the loop devices. The system tests limit themselves; see harness_slots_root_test.go.
