@@ -17,7 +17,7 @@ passes() {
 }
 
 nothing_has_leaked() {
-  says b "echo [\$(sudo ls $received)]" '[]'
+  says b "echo [\$(sudo ls --ignore='waits*' $received)]" '[]' # the scenario's own files may arrive at any time
   says b 'echo [$(sudo ls -A /srv/private)]' '[marker]'
   says b 'echo [$(sudo ls -A /etc/bucket-relay)]' "[$configuration]"
   says b 'sudo bucket-relay trace marker --json | jq -c .steps' '[]'
@@ -39,7 +39,6 @@ every_kind_of_directory() {
     done
     ! on b 'sudo bucket-relay wait /srv/lab/copied --timeout 2s' &>/dev/null || fail "wait accepts a rejected link"
     passes "beside${target//\//-}" /srv/healthy
-    on b "sudo rm -f $received/waits*" # an outbox delivers before it archives
     nothing_has_leaked
     on b "$for_each rm \$kind; mv \$kind.real \$kind; done"
     retry on b 'sudo bucket-relay wait --timeout 20s; sudo bucket-relay status --check' >/dev/null
