@@ -339,7 +339,7 @@ func (n *renamer) renameOne(s *staging) (unpublished bool, err error) {
 	return n.move(s, replace)
 }
 
-// move is the rename of S6. Its results are those of renameOne.
+// move is the rename of S6. It has the same results as renameOne.
 func (n *renamer) move(s *staging, replace bool) (unpublished bool, err error) {
 	r := &s.row
 	from := r.key.stageName()

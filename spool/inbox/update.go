@@ -137,7 +137,7 @@ func (s *staging) examineAhead() {
 	}
 }
 
-// update performs S6 for an update. Its results are those of renameOne.
+// update performs S6 for an update. It has the same results as renameOne.
 func (n *renamer) update(s *staging) (unpublished bool, err error) {
 	if s.row.isSuperseded { // recovery has found the row between the two steps of its S6
 		return true, errSuperseded

@@ -67,7 +67,7 @@ type oldEntry struct {
 }
 
 // queuedID returns the file's id in the queue of a recipient. A dead letter is never sent under its id, so it gets an id that
-// has room for fixedBit.
+// can hold fixedBit.
 func (e *oldEntry) queuedID(to intake.Recipient) spool.ID {
 	id := e.ID
 	if e.reason != nil && id.Seq < firstSeq {

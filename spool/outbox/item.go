@@ -74,7 +74,7 @@ func (it Item) entry() queueEntry {
 	return queueEntry{fileKey: it.key(), name: it.fileName(), shared: it.Shared(), urgent: it.Urgent, item: &it, note: it.Note}
 }
 
-// StoresFixed reports whether the file's id has room for Fixed. An id of format version 1 has none, so the caller must set
+// StoresFixed reports whether the file's id can hold Fixed. An id of format version 1 cannot, so the caller must set
 // the field from the mode of the cluster.
 func (it Item) StoresFixed() bool { return it.ID.Seq >= firstSeq }
 

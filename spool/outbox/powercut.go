@@ -218,7 +218,7 @@ func (b *bootCheck) check(dir disk.Dir, name string, st disk.Stat) {
 	}
 }
 
-// eachUnclaimed visits the files that a pass would examine. The pass reports those that cannot be read.
+// eachUnclaimed visits the files that a pass would examine. The pass reports the files that cannot be read.
 func (b *bootCheck) eachUnclaimed(ctx context.Context, visit func(name string, st disk.Stat)) error {
 	walk, err := b.root.Walk(nil)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 )
 
-// UnknownUser is the user of a socket whose owner the host cannot tell, as on Windows and macOS.
+// UnknownUser is the user of a socket whose owner the host cannot identify, as on Windows and macOS.
 const UnknownUser = -2
 
 // As returns the host as a machine for the programs of another user. All other sockets belong to the test's own user.

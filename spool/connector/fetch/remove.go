@@ -18,7 +18,7 @@ import (
 )
 
 // removable returns the records whose remote file may be removed, oldest first. The last listing has shown exactly
-// their version, it is not recent, and their local file has left the outbox. kept counts those that are still in the outbox.
+// their version, it is not recent, and their local file has left the outbox. kept counts the files that are still in the outbox.
 func (f *fetcher) removable(root *disk.Tree) (records []*record, kept int, err error) {
 	var names []string
 	for _, r := range f.ledger.records {

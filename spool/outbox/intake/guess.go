@@ -28,7 +28,7 @@ var errTooManyEntries = errors.New("the directory has too many entries to search
 var hiddenMetadata = regexp.MustCompile(`^\.(DS_Store|_.*|Apple(Double|DB|Desktop)|Spotlight-V100|DocumentRevisions-V100|` +
 	`fseventsd|TemporaryItems|localized|Trash(es|-\d+)?|recycle|@__thumb|directory)$`)
 
-// guessCheck tells the checkpoints which entries are left out only by a guess of the relay, such as hidden files and
+// guessCheck reports to the checkpoints which entries are left out only by a guess of the relay, such as hidden files and
 // links. That excludes the entries that the operator's patterns leave out, system entries, and drafts. A draft is a file
 // that is open for writing, or changes while the check observes it.
 type guessCheck struct {
