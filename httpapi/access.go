@@ -41,6 +41,9 @@ type Access struct {
 	From *dial.Machine
 	// Run identifies the process of a client node. It is nil for other callers.
 	Run *Run
+	// AwaitsElection makes a member hold a change for some seconds while the network elects a leader, instead of
+	// failing it with ErrNoLeader. It suits a caller that does not retry, such as a command.
+	AwaitsElection bool
 }
 
 // Check closes conn if it must not be reused. The transport that was about to use it then opens a

@@ -156,6 +156,9 @@ func (c *Client) do(ctx context.Context, r clientRequest) (*http.Response, error
 	}
 	c.access.Run.AddTo(req.Header)
 	markForwarded(req)
+	if c.access.AwaitsElection && r.method != http.MethodGet {
+		req.Header.Set(headerAwaitElection, "?1")
+	}
 	if ctx.Value(resolvedKey{}) != nil {
 		req.Header.Set(HeaderResolved, "?1")
 	}

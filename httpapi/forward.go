@@ -15,6 +15,9 @@ const headerForwarded = "Relay-Forwarded"
 // headerSite, in a forwarded request, has the site that the client's token names.
 const headerSite = "Relay-Forwarded-Site"
 
+// headerAwaitElection stands for [Access.AwaitsElection].
+const headerAwaitElection = "Relay-Await-Election"
+
 // maxRequestID limits that ID in bytes. Raft log commands have the same limit.
 const maxRequestID = 64
 
@@ -87,6 +90,19 @@ func ReadForwarded(r *http.Request) (*http.Request, error) {
 	ctx := WithSite(r.Context(), r.Header.Get(headerSite))
 	return r.WithContext(context.WithValue(ctx, incomingKey{}, ids[0])), nil
 }
+
+type electionKey struct{}
+
+// ReadAwaitsElection stores in the context of an incoming request whether its client has set [Access.AwaitsElection].
+func ReadAwaitsElection(r *http.Request) *http.Request {
+	if r.Header.Get(headerAwaitElection) == "" {
+		return r
+	}
+	return r.WithContext(context.WithValue(r.Context(), electionKey{}, struct{}{}))
+}
+
+// AwaitsElection returns what ReadAwaitsElection has stored.
+func AwaitsElection(ctx context.Context) bool { return ctx.Value(electionKey{}) != nil }
 
 type indexKey struct{}
 

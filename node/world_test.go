@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 )
@@ -36,6 +37,26 @@ func TestFilesFlowWhileTheLeaderIsCutOff(t *testing.T) {
 		former.await("held")
 		w.awaitLeader(w.members...)
 		w.awaitOK(append(w.members, shop)...)
+	})
+}
+
+func TestCommandWaitsForTheElectionAfterTheLeaderHasVanished(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1", "n2", "n3")
+		w.awaitOK(w.members...)
+		former := w.awaitLeader(w.members...)
+		others := slices.DeleteFunc(slices.Clone(w.members), func(m *resident) bool { return m == former })
+		access := others[0].access.Outgoing()
+		access.AwaitsElection = true
+		command, err := httpapi.NewClientWith(access, others[0].name)
+		w.must(err)
+		defer command.Close()
+
+		w.Isolate(former.name)
+		if _, err := command.NewToken(t.Context(), httpapi.TokenRequest{Site: "shop", Valid: "720h", Scopes: []string{"send:*"}}); err != nil {
+			t.Fatalf("the change has failed during the election: %v", err)
+		}
 	})
 }
 

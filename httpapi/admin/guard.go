@@ -89,7 +89,7 @@ func (s *server) admit(w http.ResponseWriter, r *Request, rt Route) (err error) 
 		return httpapi.Problemf(httpapi.ErrForbiddenHost,
 			"this node does not accept the host name %q; add it to http_names in the node's configuration, or use an IP address", bareHost(r.Host))
 	}
-	r.Request, err = httpapi.ReadForwarded(limitBody(w, r.Request))
+	r.Request, err = httpapi.ReadForwarded(httpapi.ReadAwaitsElection(limitBody(w, r.Request)))
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,9 @@ const (
 	// usually takes less time, and the caller gets a response within a second. An attempt at a known
 	// leader may take longer; see commitBudget.
 	writeBudget = 700 * time.Millisecond
+	// electionBudget replaces writeBudget for a command, which does not retry. It covers the detection of a lost
+	// leader and several rounds of voting on busy machines.
+	electionBudget = 5 * time.Second
 	// commitBudget bounds an attempt at a leader that stays in office, and so only waits for disks.
 	commitBudget = 7 * time.Second
 	// leaderCheckInterval is how often a waiting write looks for the leader. It does not grow, because the
@@ -132,17 +135,17 @@ func (m *Member) longAtLeader(
 }
 
 // atLeader runs here(ctx) if this node is the leader, and otherwise call(ctx, client) with a client
-// for the leader. It retries for up to writeBudget.
+// for the leader. It retries for up to writeBudget, or while [Member.awaitsElection].
 func (m *Member) atLeader(ctx context.Context, requestID string, here func(context.Context) error,
 	call func(context.Context, *httpapi.Client) error) error {
 	limit, cancel := context.WithTimeout(ctx, commitBudget)
 	defer cancel()
-	patience := time.Now().Add(writeBudget * time.Duration(m.cfg.Network.RaftMultiplier))
-	retries, stopRetries := context.WithTimeout(limit, writeBudget)
-	defer stopRetries()
+	start := time.Now()
+	round := start // each round has the whole writeBudget
 	var last error
 	inDoubt := false // an attempt may have reached a leader
 	for {
+		patience := round.Add(writeBudget * time.Duration(m.cfg.Network.RaftMultiplier))
 		err := m.whileLeaderStays(limit, patience, func(ctx context.Context) error { return m.tryLeader(ctx, requestID, here, call) })
 		if err == nil || !isRetryable(err) {
 			return apierror.From(err)
@@ -153,11 +156,20 @@ func (m *Member) atLeader(ctx context.Context, requestID string, here func(conte
 		if !errors.Is(err, errNoLeader) && !errors.Is(err, errNoNetworkID) {
 			inDoubt = true
 		}
-		await.Sleep(retries, leaderCheckInterval)
-		if retries.Err() != nil {
+		await.Sleep(limit, min(leaderCheckInterval, writeBudget-time.Since(round)))
+		if time.Since(round) >= writeBudget && m.awaitsElection(ctx, start) {
+			round = time.Now()
+		}
+		if time.Since(round) >= writeBudget || limit.Err() != nil {
 			return m.noLeader(ctx, last, inDoubt)
 		}
 	}
+}
+
+// awaitsElection reports whether a request that began at start waits on for a leader. It does not wait for an election
+// that lacks its voters.
+func (m *Member) awaitsElection(ctx context.Context, start time.Time) bool {
+	return httpapi.AwaitsElection(ctx) && time.Since(start) < electionBudget && m.absences.census().quorumRemedy() == nil
 }
 
 // whileLeaderStays runs an attempt. After the time patience, the attempt fails with context.DeadlineExceeded as soon as

@@ -92,6 +92,7 @@ func connectWith(find findAccess, cmd *cobra.Command, addr string) (*httpapi.Cli
 	if a.Secure == nil && strings.HasPrefix(addr, "https://") {
 		return nil, fmt.Errorf("%s requires a token, but none was found\n%s", addr, missingTokenHint())
 	}
+	a.AwaitsElection = true
 	return httpapi.NewClientWith(a, addr)
 }
 
