@@ -79,6 +79,8 @@ var (
 	// ErrPlainOnly is returned when a collector does not support encryption and its address is not
 	// in plain_from.
 	ErrPlainOnly = errors.New("the peer does not support encryption, and its address is not in plain_from")
+	// ErrOtherUser is returned when a node without a network key finds a local listener that may belong to another user.
+	ErrOtherUser = errors.New("without a network key or plain_from, a node connects only to its own user and root")
 	// ErrTokenOver is returned for a collector of a client node whose token is no longer valid.
 	ErrTokenOver = errors.New("the token of the collector's node is no longer valid")
 	// ErrReconnect is joined to an error that a new connection may cure, because the caller may have a new certificate.

@@ -221,6 +221,68 @@ func TestThreatMemberSendsNothingToThePortOfAnotherUser(t *testing.T) {
 	})
 }
 
+func TestThreatUploaderSendsNothingToThePortOfAnotherUser(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		address string
+		uid     int
+		cause   string
+	}{
+		{"127.0.0.1", otherUser, "the user with the id 4711"},
+		{"127.0.1.1", otherUser, "the user with the id 4711"},
+		{"127.0.0.1", simnet.UnknownUser, "does not tell which user"},
+	} {
+		simnet.Run(t, fmt.Sprint(tc.address, " ", tc.uid), func(t *testing.T) {
+			w := &world{Network: simnet.Of(t), t: t}
+			ln, err := w.Host("payroll").As(tc.uid).Stack().Listen(t.Context(), tc.address+":10100", dial.NoKeepAlive)
+			w.must(err)
+			var received nodetest.Log
+			legacy := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				_ = r.Write(&received)
+				_, _ = io.WriteString(w, "success")
+			})}
+			go func() { _ = legacy.Serve(ln) }()
+			defer func() { _ = legacy.Close() }()
+			table := filepath.Join(t.TempDir(), "static.yaml")
+			nodetest.MustWrite(t, table, strings.Replace(staticTable, "inbox.example", tc.address, 1))
+			r := w.add("payroll", "", fmt.Sprintf("name: payroll\ndata_dir: data\nnetwork: { static: %q }\n", table)+
+				"uploaders: [ { spool: out, nexthop: '\"payroll\"' } ]\n")
+			mustDrop(t, r.dir, "wages", "private")
+			r.awaitStatus(tc.cause, "`plain_from: [127.0.0.1]`")
+			time.Sleep(time.Minute)
+			if s := r.Spools().Spools[0]; received.Has("HTTP") || s.Status != httpapi.StatusStuck {
+				t.Fatalf("the listener has a request: %v; the outbox is %s", received.Has("HTTP"), s.Status)
+			}
+
+			r.editSettings("data_dir", "plain_from: [127.0.0.1]\ndata_dir")
+			r.wantAs(0, http.StatusOK, "POST /v1/reload", "")
+			r.awaitEmptyOutbox()
+			if !received.Has("private") {
+				t.Error("plain_from has not admitted the listener")
+			}
+		})
+	}
+}
+
+func TestThreatClientAsksNoServerOfAnotherUser(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := &world{Network: simnet.Of(t), t: t}
+		ln, err := w.Host("payroll").As(otherUser).Stack().Listen(t.Context(), "127.0.0.1:10188", dial.NoKeepAlive)
+		w.must(err)
+		defer func() { _ = ln.Close() }()
+		r := w.add("payroll", "", "name: payroll\ndata_dir: data\nnetwork: { servers: [ 'http://127.0.0.1:10188' ] }\n"+
+			"uploaders: [ { spool: out, nexthop: '\"payroll\"' } ]\n")
+		conn, err := ln.Accept()
+		w.must(err)
+		defer func() { _ = conn.Close() }()
+		if sent, _ := io.ReadAll(conn); len(sent) > 0 {
+			t.Errorf("the client has sent %q", sent)
+		}
+		r.awaitStatus("the user with the id 4711", "plain_from")
+	})
+}
+
 func TestThreatKeylessInboxRevealsNothingToAnotherUser(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

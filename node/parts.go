@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -400,6 +401,9 @@ func (h host) OpenCollector(ctx context.Context, c config.Collector, former fsm.
 
 // Flowing implements network.Host.
 func (h host) Flowing() []string { return h.reporter.WithoutLeader() }
+
+// ToMembers implements network.Host.
+func (h host) ToMembers() *dial.Machine { return h.access.ToMembers() }
 
 // DownChanged implements network.Host.
 func (h host) DownChanged() { h.outboxes.Router.SetDown() }

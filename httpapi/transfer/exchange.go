@@ -343,6 +343,8 @@ func accessErrorCode(err error) string {
 	switch {
 	case errors.Is(err, httpapi.ErrPlainOnly):
 		return link.CodePlainOnly
+	case errors.Is(err, httpapi.ErrOtherUser):
+		return link.CodeOtherUser
 	case errors.Is(err, httpapi.ErrTokenOver):
 		return link.CodeTokenOver
 	}

@@ -109,12 +109,14 @@ func Open(cfg Config) (_ *Control, err error) {
 
 // openSecret writes the local secret, if the node needs one.
 func (c *Control) openSecret() (err error) {
-	isKeyless := c.guard == nil && !c.cfg.Settings.Insecure
-	if c.client != nil || isKeyless {
+	if c.client != nil || c.isKeyless() {
 		c.secret, err = openLocalSecret(c.cfg)
 	}
 	return err
 }
+
+// isKeyless reports whether only the local user identifies the node's peers.
+func (c *Control) isKeyless() bool { return c.guard == nil && !c.cfg.Settings.Insecure }
 
 // Attach completes the construction. It is separate from Open because the network is built with
 // the Control's guard and outgoing credentials.

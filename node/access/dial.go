@@ -5,14 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
 // Outgoing returns the credentials for the node's requests to other nodes.
 func (c *Control) Outgoing() httpapi.Access {
+	if c.isKeyless() {
+		return httpapi.Access{From: dial.NewMachine(keylessStack{c.cfg.Machine.Stack(), c.rules}), Run: c.run}
+	}
 	if c.guard == nil {
 		return httpapi.Access{From: c.cfg.Machine, Run: c.run}
 	}
@@ -100,4 +105,31 @@ func (c *Control) recordedScopes(id string) []string {
 		return nil
 	}
 	return records.TokenScopes(id)
+}
+
+// keylessStack opens the connections for the requests of a node without a network key. Any local user can listen on the
+// port of a stopped inbox and receive its files, or on the port of a stopped server and forge the table.
+type keylessStack struct {
+	dial.Stack
+	rules func() keyring.Rules
+}
+
+// Dial implements [dial.Stack]. On this machine, it connects only to the node's own user and root, apart from plain_from.
+func (s keylessStack) Dial(ctx context.Context, address string, keepAlive time.Duration) (net.Conn, error) {
+	conn, err := s.Stack.Dial(ctx, address, keepAlive)
+	if err != nil {
+		return nil, err
+	}
+	to := conn.RemoteAddr().String()
+	isOnThisMachine := ipOf(to).IsLoopback() || ipOf(to) == ipOf(conn.LocalAddr().String())
+	// 127.0.0.1 admits every local user, so it also covers a collector that has registered ::1 or the host's name.
+	isListed := s.rules().IsPlainFrom(to) || s.rules().IsPlainFrom("127.0.0.1:0")
+	if !isOnThisMachine || isListed {
+		return conn, nil
+	}
+	if err := userOf(s.ServerUser(conn)).check(); err != nil {
+		_ = conn.Close() // nothing was written
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: conn.RemoteAddr(), Err: fmt.Errorf("%w at %s; %w", err, to, httpapi.ErrOtherUser)}
+	}
+	return conn, nil
 }

@@ -3,8 +3,9 @@
 // A [Control] holds the node's credentials. A node has one of three kinds:
 //
 //   - In an open network it has none. It serves its own user and root, whom the kernel identifies, and commands that
-//     have the secret in <data_dir>/local.token. `insecure: true` admits everyone. [OwnUserOnly] protects raft and
-//     gossip. The inboxes accept files from every user; see [Control.IsStranger].
+//     have the secret in <data_dir>/local.token. `insecure: true` admits everyone. [Control.ToMembers] protects raft
+//     and gossip, and [Control.Outgoing] the node's requests. The inboxes accept files from every user; see
+//     [Control.IsStranger].
 //   - A member, or a node of a static network, has the network key. It writes a token for local
 //     commands to <data_dir>/token.
 //   - A client node has a token, and a certificate that a member issued for it. It keeps the

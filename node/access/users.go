@@ -55,17 +55,20 @@ func (l *rejectionLog) record(log *slog.Logger, reason error, remedy string, att
 
 const remedyOwnUser = "run all members as one user, or set network.key_file or `insecure: true` on all of them"
 
-// OwnUserOnly returns the machine for raft and gossip on a member without a network key. Its TCP connections lead only
-// to the node's own user and root. It also checks the connections that it opens, because any user can announce a member
-// in a gossip packet, or listen on the port of a stopped member.
-func OwnUserOnly(machine *dial.Machine, log *slog.Logger) *dial.Machine {
-	return dial.NewMachine(&ownUserStack{Stack: machine.Stack(), log: log})
+// ToMembers returns the machine for raft and gossip. Without a network key, its TCP connections lead only to the node's
+// own user and root. It also checks the connections that it opens, because any user can announce a member in a gossip
+// packet, or listen on the port of a stopped member.
+func (c *Control) ToMembers() *dial.Machine {
+	if !c.isKeyless() {
+		return c.cfg.Machine
+	}
+	return dial.NewMachine(&ownUserStack{Stack: c.cfg.Machine.Stack(), log: c.log, rejections: &c.rejections})
 }
 
 type ownUserStack struct {
 	dial.Stack
 	log        *slog.Logger
-	rejections rejectionLog
+	rejections *rejectionLog
 }
 
 // Dial implements [dial.Stack].

@@ -19,6 +19,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin/legacy"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin/tables"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
@@ -50,6 +51,7 @@ type testNode struct {
 func (n *testNode) OpenCollector(context.Context, config.Collector, fsm.CollectorID) (func(context.Context) error, error) {
 	return func(context.Context) error { return nil }, nil
 }
+func (n *testNode) ToMembers() *dial.Machine     { return n.machine }
 func (n *testNode) DownChanged()                 {}
 func (n *testNode) RegistrationErr(string) error { return nil }
 func (n *testNode) Flowing() []string            { return nil }

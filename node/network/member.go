@@ -17,8 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/membership"
-	"github.com/bucket-relay/bucket-relay/node/access"
-	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/network/consensus"
@@ -94,7 +92,7 @@ func openMember(ctx context.Context, s deps, http string) (_ *Member, err error)
 		Members:       view,
 		Ask:           s.clients.queryBootstrap,
 		NewID:         datadir.NewID,
-		Network:       raftNetwork{s.toMembers, s.guard},
+		Network:       raftNetwork{s.host.ToMembers(), s.guard},
 		Logger:        log.With("component", "raft"),
 	})
 	if err != nil {
@@ -151,7 +149,7 @@ func (m *Member) openGossip(ctx context.Context, http string, log *slog.Logger) 
 		Peers:           m.peerHosts(),
 		Logger:          log,
 		NextIncarnation: m.id.NextIncarnation,
-		Stack:           m.toMembers.Stack(),
+		Stack:           m.host.ToMembers().Stack(),
 	}
 	if m.guard != nil {
 		gossip.Security = m.guard
@@ -411,14 +409,6 @@ func consensusMember(m membership.Member) voters.Member {
 		Alive:       m.Reachable() && m.Intent == membership.IntentNone,
 		Leaving:     m.Intent == membership.IntentLeave,
 	}
-}
-
-// machineForMembers returns the machine for raft and gossip. Without a network key, only the user identifies a member.
-func machineForMembers(cfg config.Config, machine *dial.Machine, guard *keyring.Guard, log *slog.Logger) *dial.Machine {
-	if guard != nil || cfg.Insecure {
-		return machine
-	}
-	return access.OwnUserOnly(machine, log)
 }
 
 // raftNetwork restricts raft's connections to members.

@@ -41,6 +41,8 @@ type Host interface {
 	RegistrationErr(server string) error
 	// ShownToken returns the id of the token of the request that ctx belongs to, or "".
 	ShownToken(ctx context.Context) string
+	// ToMembers returns the machine for raft and gossip.
+	ToMembers() *dial.Machine
 	// DownChanged is called when the result of Network.Down may have changed.
 	DownChanged()
 	// Flowing describes, for an operator, what the node still does without a leader.
@@ -64,8 +66,6 @@ type deps struct {
 	resumed *broadcast       // see Network.Resumed
 	names   *naming.Book
 	wait    networkWait // see Network.WaitForNetwork
-
-	toMembers *dial.Machine // opens the connections of raft and gossip
 
 	syncDelay     func() time.Duration // see Network.DelaySyncs
 	level         int                  // see Network.StateLevel
@@ -125,7 +125,6 @@ func New(
 		machine: access.From,
 		clients: newClientPool(access),
 	}}
-	n.toMembers = machineForMembers(cfg, n.machine, guard, log)
 	if cfg.Kind() == config.KindClient {
 		n.beats = site.NewHeartbeats(cfg.Network.Heartbeat)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/tunnel"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -220,6 +221,7 @@ func (s *simulatedSite) OpenCollector(context.Context, config.Collector, fsm.Col
 }
 func (s *simulatedSite) RegistrationErr(string) error      { return s.access.CertificateErr() }
 func (s *simulatedSite) ShownToken(context.Context) string { return "" }
+func (s *simulatedSite) ToMembers() *dial.Machine          { return nil }
 func (s *simulatedSite) DownChanged()                      {}
 func (s *simulatedSite) Flowing() []string                 { return nil }
 func (s *simulatedSite) Fail(err error)                    { s.t.Error(err) }

@@ -66,6 +66,7 @@ const (
 	CodeNoBatch     = "no-batch"    // the collector rejected a batch; the link sends single files from now on
 	CodeSettled     = "settled"     // see the outcome Settled
 	CodePlainOnly   = "plain-only"  // the collector does not encrypt, and is not exempt from encryption
+	CodeOtherUser   = "other-user"  // the collector's local port may belong to another user
 	CodeTokenOver   = "token-over"  // the token of the collector's node has expired or is revoked
 	CodePaused      = "paused"      // an operator has paused the inbox on its node
 	CodeFull        = "full"        // the inbox has no space for the file

@@ -137,6 +137,10 @@ func (d diagnosis) failing() spool.Condition {
 	case link.CodePlainOnly:
 		c.Code = spool.CodeToken
 		c.SetRemedy("configure a token on the node of %s; for a Node.js collector, add its address to plain_from on %s and reload", message.Collector(q.id, ""), message.ThisNode())
+	case link.CodeOtherUser:
+		c.Code = spool.CodeToken
+		c.SetRemedy("if another program has the port of %s, stop it; to trust all local users, set `plain_from: [127.0.0.1]` on %s and reload; the files are kept",
+			d.collector(), message.ThisNode())
 	case link.CodeTokenOver:
 		c.Code = spool.CodeToken
 		c.SetRemedy("follow the remedy from %s; the queued files are kept", message.RunOnMember("sites").With("--problems"))
