@@ -3189,6 +3189,7 @@ components:
         needs_restart: { type: array, items: { type: string }, description: 'Lists the changed settings that take effect only after a restart.' }
         pauses: { type: array, items: { $ref: '#/components/schemas/Pause' } }
         missed_events: { type: integer, format: int64, description: 'Counts the file events since the node started that are missing from its history.' }
+        local_rejections: { type: integer, format: int64, description: 'Counts the requests and connections of other local users that the node has rejected.' }
         disk: { $ref: '#/components/schemas/Disk' }
         failing_webhooks: { type: integer, description: 'Counts the webhooks whose last notification failed. Warnings has the causes.' }
         expectations: { type: array, items: { $ref: '#/components/schemas/Expectation' }, description: 'Has a result for each entry of the member''s setting expect, in the order of that setting.' }

@@ -47,7 +47,9 @@ type Status struct {
 	Pauses []Pause `json:"pauses,omitempty"`
 	// MissedEvents counts the file events since the node started that are missing from its history.
 	MissedEvents uint64 `json:"missed_events,omitempty"`
-	Disk         *Disk  `json:"disk,omitempty"` // of the data directory
+	// LocalRejections counts the requests and connections of other local users that the node has rejected.
+	LocalRejections uint64 `json:"local_rejections,omitempty"`
+	Disk            *Disk  `json:"disk,omitempty"` // of the data directory
 
 	// FailingWebhooks counts the webhooks whose last notification failed. Warnings has the causes.
 	FailingWebhooks int `json:"failing_webhooks,omitempty"`

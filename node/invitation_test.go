@@ -96,6 +96,13 @@ func TestUsedInvitationAdmitsNoSecondMachine(t *testing.T) {
 		for i, other := range others {
 			other.wantNoArrival("payroll.february")
 			w.members[i].wantEmptyInbox()
+			var logged []int // by each member, because a site also tries the members that it learns of
+			for _, m := range w.members {
+				logged = append(logged, m.logged.Count(other.Status().NodeID+` err="403`)+m.logged.Count("token rejected"))
+			}
+			if slices.Max(logged) != 1 {
+				t.Errorf("the members have logged the refusal of %s %v times", other.name, logged)
+			}
 		}
 
 		shop.start()

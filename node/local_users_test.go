@@ -126,6 +126,27 @@ func TestThreatNodeServesOnlyItsOwnUser(t *testing.T) {
 	}
 }
 
+func TestMetricCountsRejectedUsers(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		r := newKeyless(t, "")
+		r.wantAs(otherUser, http.StatusOK, "GET /readyz", "")
+		for range 2 {
+			r.wantAs(otherUser, http.StatusForbidden, "GET /v1/history", "")
+		}
+		conn, err := r.world.Host(r.name).As(otherUser).Plain(t.Context(), r.cfg.Raft)
+		r.world.must(err)
+		defer func() { _ = conn.Close() }()
+		time.Sleep(time.Minute)
+		if text := r.wantAs(otherUser, http.StatusOK, "GET /metrics", ""); !strings.Contains(text, "\nrelay_local_rejections_total 3\n") {
+			t.Errorf("the metrics are %s", text)
+		}
+		if n := r.logged.Count("local user rejected"); n != 1 {
+			t.Errorf("the user is logged %d times", n)
+		}
+	})
+}
+
 func TestInsecureNodeServesEveryUser(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

@@ -63,6 +63,7 @@ func (healthyParts) MemberProblems() []network.MemberProblem { return nil }
 func (healthyParts) KeyProblems() []network.MemberProblem    { return nil }
 func (healthyParts) BriefAbsences() []network.MemberProblem  { return nil }
 func (healthyParts) Sites() []httpapi.Site                   { return nil }
+func (healthyParts) LocalRejections() uint64                 { return 0 }
 func (healthyParts) InsecureWarning() string                 { return "" }
 func (healthyParts) Guard() *keyring.Guard                   { return nil }
 func (healthyParts) Statuses() []httpapi.TunnelStatus        { return nil }

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -40,6 +41,7 @@ type resident struct {
 	workTries int          // if positive, the first inbox is that of the command work, with this --tries
 	level     int          // see Environment.Level
 	version   string
+	logged    nodetest.Log // of all its runs
 }
 
 // Each node has an inbox for the cluster with its name. Its outbox sends the file NAME.* to the cluster NAME.
@@ -168,7 +170,7 @@ func (r *resident) start() {
 	t.Helper()
 	env := Environment{Machine: r.world.Host(r.name).Machine(), Poller: simnet.Poll, Level: r.level}
 	env.SyncDelay = func() time.Duration { return time.Duration(r.syncDelay.Load()) }
-	log := slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", r.name)
+	log := slog.New(slog.NewTextHandler(io.MultiWriter(t.Output(), &r.logged), nil)).With("at", r.name)
 	cfg := mustLoadFile(t, filepath.Join(r.dir, "relay.yaml"))
 	if r.workTries > 0 {
 		cfg.Collectors[0].IsOfWork = true

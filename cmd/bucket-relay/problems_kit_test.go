@@ -59,6 +59,7 @@ func (*problemParts) Members() (httpapi.Members, error)       { return httpapi.M
 func (*problemParts) Clusters() httpapi.Clusters              { return httpapi.Clusters{} }
 func (*problemParts) InvitedPools() []httpapi.InvitedPool     { return nil }
 func (*problemParts) AwaitedSites() []network.AwaitedSite     { return nil }
+func (*problemParts) LocalRejections() uint64                 { return 0 }
 func (*problemParts) InsecureWarning() string                 { return "" }
 func (*problemParts) Guard() *keyring.Guard                   { return nil }
 

@@ -116,7 +116,7 @@ func (s *server) logFailure(r *Request, p httpapi.Problem, err error) {
 // logs at most once per tokenWarningInterval.
 func (s *server) logRejectedToken(r *Request, p httpapi.Problem) {
 	isRejection := errors.Is(&p, httpapi.ErrNoToken) || errors.Is(&p, httpapi.ErrForbidden)
-	if !isRejection || r.Header.Get("Authorization") == "" {
+	if !isRejection || r.isRejectionLogged || r.Header.Get("Authorization") == "" {
 		return
 	}
 	if errors.Is(&p, httpapi.ErrNoToken) && strings.HasPrefix(r.Header.Get("Authorization"), "Bearer ~") {

@@ -31,6 +31,8 @@ type Request struct {
 	index *atomic.Uint64 // set by [httpapi.TellIndex]; see ChangedIndex
 	// proxiedTo is the client for the node that has responded in place of this node, or nil.
 	proxiedTo *httpapi.Client
+
+	isRejectionLogged bool // see MarkRejectionLogged
 }
 
 func (s *server) newRequest(r *http.Request, rt Route) *Request {
@@ -40,6 +42,9 @@ func (s *server) newRequest(r *http.Request, rt Route) *Request {
 
 // ChangeLog returns the logger for a change that the request has made. It adds the caller's address.
 func (r *Request) ChangeLog() *slog.Logger { return r.cfg.Logger.With("peer", r.RemoteAddr) }
+
+// MarkRejectionLogged tells the server that the handler itself decides when to log its rejection of the request.
+func (r *Request) MarkRejectionLogged() { r.isRejectionLogged = true }
 
 // ChangedIndex returns the index of the first table that includes the request's change, or 0.
 func (r *Request) ChangedIndex() uint64 { return r.index.Load() }

@@ -75,7 +75,8 @@ type Control struct {
 	run         *httpapi.Run // nil unless the node is a client
 
 	keylessRules atomic.Pointer[keyring.Rules] // the rules while guard is nil
-	rejections   rejectionLog
+	rejections   rejectionLog                  // of local users
+	refusals     rejectionLog                  // of second machines
 }
 
 // Open loads or creates the node's credentials. The caller must call [Control.Attach] before the

@@ -112,7 +112,7 @@ func (t Tokens) admitDevice(r *admin.Request, token keyring.Token, req httpapi.C
 	if err != nil {
 		return err
 	}
-	return records.admit(r, a)
+	return records.admit(r, a, t.refusals)
 }
 
 // isCommand reports whether a request lacks the run that every request of a site's node has.
@@ -131,7 +131,7 @@ func checkCommand(g fsm.Grant, fingerprint string) error {
 }
 
 // admit decides by the leader's table. A site that the network already knows needs no leader.
-func (rs Records) admit(r *admin.Request, a applicant) error {
+func (rs Records) admit(r *admin.Request, a applicant, refusals *rejectionLog) error {
 	table, _ := rs.confirmedTable(r.Context()) // the write fails if the table is stale
 	grant, found := table.Grant(a.token)
 	isSupported := grant.Device.Node != "" || rs.member.CheckLevel(fsm.LevelDevices) == nil
@@ -145,7 +145,10 @@ func (rs Records) admit(r *admin.Request, a applicant) error {
 	isHolder := holder.Node == a.Node
 	if holder.Node != "" && !isHolder {
 		if err := rs.checkReturn(grant.Site, holder, a); err != nil {
-			r.ChangeLog().Warn("second machine refused", "site", grant.Site, "node", a.Node, "err", err)
+			r.MarkRejectionLogged()
+			if refusals.add(a.Node + " " + err.Error()) {
+				r.ChangeLog().Warn("second machine refused", "site", grant.Site, "node", a.Node, "err", err)
+			}
 			return err
 		}
 	}

@@ -36,7 +36,7 @@ func (c *Control) authorizeLocal(r *http.Request, right httpapi.Right) error {
 		return nil
 	}
 	if r.URL.Path != "/readyz" { // a probe asks only whether it may show details
-		c.rejections.record(c.log, reason, remedyOtherUsers, "path", r.URL.Path)
+		c.rejections.recordUser(c.log, reason, remedyOtherUsers, "path", r.URL.Path)
 	}
 	switch {
 	case r.URL.Path == "/":

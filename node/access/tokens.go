@@ -16,15 +16,16 @@ import (
 
 // Tokens signs tokens and certificates, and serves the token API on every kind of node.
 type Tokens struct {
-	guard   *keyring.Guard // nil in an open network
-	network Network
-	static  bool
-	servers []string
+	guard    *keyring.Guard // nil in an open network
+	network  Network
+	static   bool
+	servers  []string
+	refusals *rejectionLog // of second machines
 }
 
 // Tokens returns the token API of the node. Call it after Attach.
 func (c *Control) Tokens() Tokens {
-	return Tokens{guard: c.guard, network: c.network, static: c.cfg.Static, servers: c.cfg.Servers}
+	return Tokens{guard: c.guard, network: c.network, static: c.cfg.Static, servers: c.cfg.Servers, refusals: &c.refusals}
 }
 
 var errNoKey = message.Errorf("%w: this node has no network key, which tokens require; see %s", httpapi.ErrNotFound, message.Run("key").With("--help").Mention())

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
@@ -31,27 +32,41 @@ func (u localUser) check() error {
 	return nil
 }
 
-// maxLoggedRejections limits the reasons that a rejectionLog remembers. It logs no further ones.
+// maxLoggedRejections limits the causes that a rejectionLog remembers. It logs no further ones.
 const maxLoggedRejections = 100
 
-// rejectionLog logs each reason for rejecting a local user once. The zero value is ready to use. Safe for concurrent use.
+// rejectionLog counts rejections, and lets each cause be logged once. The zero value is ready to use. Safe for concurrent use.
 type rejectionLog struct {
+	count atomic.Uint64
+
 	mu     sync.Mutex
 	logged map[string]bool
 }
 
-func (l *rejectionLog) record(log *slog.Logger, reason error, remedy string, attrs ...any) {
+// add counts a rejection, and reports whether the caller should log it.
+func (l *rejectionLog) add(cause string) (isNew bool) {
+	l.count.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.logged[reason.Error()] || len(l.logged) >= maxLoggedRejections {
-		return
+	if l.logged[cause] || len(l.logged) >= maxLoggedRejections {
+		return false
 	}
 	if l.logged == nil {
 		l.logged = map[string]bool{}
 	}
-	l.logged[reason.Error()] = true
-	log.Warn("local user rejected; this node serves only its own user and root", append(attrs, "err", reason, "remedy", remedy)...)
+	l.logged[cause] = true
+	return true
 }
+
+// recordUser records the rejection of a local user.
+func (l *rejectionLog) recordUser(log *slog.Logger, reason error, remedy string, attrs ...any) {
+	if l.add(reason.Error()) {
+		log.Warn("local user rejected; this node serves only its own user and root", append(attrs, "err", reason, "remedy", remedy)...)
+	}
+}
+
+// LocalRejections counts the requests and connections of other local users that the node has rejected.
+func (c *Control) LocalRejections() uint64 { return c.rejections.count.Load() }
 
 const remedyOwnUser = "run all members as one user, or set network.key_file or `insecure: true` on all of them"
 
@@ -112,7 +127,7 @@ func (l ownUserListener) Accept() (net.Conn, error) {
 		}
 		// A port check or a canceled attempt leaves no owner. A member that cannot tell reports that when it dials.
 		if user.err == nil {
-			l.stack.rejections.record(l.stack.log, err, remedyOwnUser, "local", conn.LocalAddr().String())
+			l.stack.rejections.recordUser(l.stack.log, err, remedyOwnUser, "local", conn.LocalAddr().String())
 		}
 		_ = conn.Close() // nothing was read
 	}

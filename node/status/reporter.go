@@ -41,6 +41,7 @@ type Inboxes interface {
 // Access is the node's access control. See access.Control.
 type Access interface {
 	InsecureWarning() string
+	LocalRejections() uint64
 	Guard() *keyring.Guard
 	Fault() spool.Condition
 }
@@ -298,6 +299,7 @@ func (r *Reporter) webhookIssues(st *httpapi.Status) []health.Issue {
 func (r *Reporter) basicStatus() httpapi.Status {
 	st := httpapi.Status{NodeID: r.cfg.NodeID, Name: r.cfg.Name, Pauses: r.cfg.Outboxes.Pauses(), MissedEvents: r.cfg.History.Missed()}
 	r.cfg.State.fill(&st)
+	st.LocalRejections = r.cfg.Access.LocalRejections()
 	st.Insecure = r.cfg.Access.InsecureWarning() != ""
 	if guard := r.cfg.Access.Guard(); guard != nil {
 		setListeners(&st, guard)

@@ -37,6 +37,7 @@ var (
 	metricReady    = gauge("ready", "1 if the node passes /readyz.")
 	metricInsecure = gauge("insecure", "1 if the node accepts unauthenticated requests from other hosts.")
 	metricPlain    = counter("plain_requests_total", "Unencrypted requests to a node that has a network key.")
+	metricLocal    = counter("local_rejections_total", "Requests and connections of other local users that a site or a node without a network key has rejected.")
 	metricCert     = gauge("https_certificate_expiry_timestamp_seconds", "Expiry time of the operator's own HTTPS certificate.")
 	metricUptime   = gauge("uptime_seconds", "Seconds since the node started.")
 	metricReload   = gauge("config_last_reload_successful", "1 unless the last configuration reload was rejected.")

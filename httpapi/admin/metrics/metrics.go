@@ -107,6 +107,7 @@ func (s scrape) status(st httpapi.Status) {
 	if st.PlainRequests != nil {
 		s.emit(metricPlain, float64(*st.PlainRequests))
 	}
+	s.emit(metricLocal, float64(st.LocalRejections))
 	if st.HTTPS != nil {
 		s.emit(metricCert, float64(st.HTTPS.Expires.Unix()))
 	}

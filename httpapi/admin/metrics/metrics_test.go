@@ -112,7 +112,7 @@ func TestSpoolMetrics(t *testing.T) {
 	want := []string{
 		`relay_spool_notes{kind="inbox",name="/in"} 1`,
 		`relay_spool_notes{kind="outbox",name="/out�"} 0`,
-		`relay_build_info{node="n1",version="v1"} 1`, `relay_insecure 1`, `relay_failing_webhooks 0`, `relay_history_missed_events_total 0`, `relay_ready 1`, `relay_uptime_seconds 1.5`,
+		`relay_build_info{node="n1",version="v1"} 1`, `relay_insecure 1`, `relay_local_rejections_total 0`, `relay_failing_webhooks 0`, `relay_history_missed_events_total 0`, `relay_ready 1`, `relay_uptime_seconds 1.5`,
 		`relay_config_last_reload_successful 0`, `relay_config_needs_restart 0`, `relay_config_last_reload_success_timestamp_seconds 1.7000000005e+09`,
 		`relay_disk_free_bytes{kind="inbox",name="/in"} 500`, `relay_disk_size_bytes{kind="inbox",name="/in"} 1000`, `relay_disk_reserve_bytes{kind="inbox",name="/in"} 10`,
 		`relay_status{kind="node",name="n1",status="waiting"} 1`, `relay_status{kind="outbox",name="/out�",status="stuck"} 1`,
