@@ -101,7 +101,7 @@ func TestThreatNodeServesOnlyItsOwnUser(t *testing.T) {
 						continue
 					}
 					text := r.wantAs(uid, http.StatusForbidden, pathValue.ReplaceAllString(route.Pattern(), "x"), "")
-					if !strings.Contains(text, "or as the node's user") {
+					if !strings.Contains(text, "; run the command ") {
 						t.Errorf("%s names no remedy: %s", route.Pattern(), text)
 					}
 				}
@@ -143,6 +143,22 @@ func TestMetricCountsRejectedUsers(t *testing.T) {
 		}
 		if n := r.logged.Count("local user rejected"); n != 1 {
 			t.Errorf("the user is logged %d times", n)
+		}
+	})
+}
+
+func TestMemberTellsALocalUserWhoCreatesAToken(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		hub := newWorld(t, "hub").members[0]
+		for host, want := range map[string]string{
+			"127.0.0.1": "token new`, which must also run (with sudo|as the user )",
+			"hub":       "ask an administrator of the network to create one",
+		} {
+			text := hub.wantAs(otherUser, http.StatusUnauthorized, "GET http://"+host+":10088/v1/status", "")
+			if !regexp.MustCompile(want).MatchString(text) {
+				t.Errorf("the response at %s is %s", host, text)
+			}
 		}
 	})
 }

@@ -89,7 +89,7 @@ var allowedImports = map[string][]string{
 	"node/internal/apierror":        {"node/network/consensus", "=httpapi", "fsm"},
 	"node/network/release":          {"=httpapi", "=spool", "fsm"},
 	"node/network/naming":           {"node/config", "node/machine/datadir", "=httpapi", "fsm"},
-	"node/access": { // only a test imports spool/disk
+	"node/access": {
 		"node/internal/apierror", "node/config", "node/machine/datadir", "node/keyring", "httpapi", "=spool",
 		"spool/disk", "fsm",
 	},

@@ -55,7 +55,7 @@ func TestMissingTokenErrorIncludesHint(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{"POST /v1/tokens": {"401 no-token"}})
 	got := f.runAt(t, "token", "new", "--read")
 	got.check(t, 1)
-	got.checkStderr(t, "the reason (no-token)", "with sudo or as the node's user", credentials.TokenVar)
+	got.checkStderr(t, "the reason (no-token)", "as the node's user (for the service, with sudo)", credentials.TokenVar)
 }
 
 // With an https:// address and no token, the error names the missing token instead of blaming the

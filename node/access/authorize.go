@@ -155,10 +155,14 @@ func (c *Control) authorizePlain(r *http.Request, right httpapi.Right) error {
 		}
 		return fmt.Errorf("%w: your address is in plain_from, but this request needs a token", httpapi.ErrForbidden)
 	}
-	if r.TLS == nil {
-		return message.Errorf("%w: this node requires https:// and a token; create one with %s", httpapi.ErrNoToken, newToken())
+	remedy := message.Format("ask an administrator of the network to create one with %s on a member", newToken())
+	if r.TLS != nil {
+		return message.Errorf("%w: %s", httpapi.ErrNoToken, remedy)
 	}
-	return message.Errorf("%w: create one with %s", httpapi.ErrNoToken, newToken())
+	if c.client == nil && ipOf(r.RemoteAddr).IsLoopback() { // other machines do not learn the name of the node's user
+		remedy = message.Format("run the command %s, or ask for a token from %s, which must also run %[1]s", asNodeUser(), newToken())
+	}
+	return message.Errorf("%w: this node requires https:// and a token; %s", httpapi.ErrNoToken, remedy)
 }
 
 // isPlainRight reports whether plain_from grants a right.

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -40,12 +41,25 @@ func (c *Control) authorizeLocal(r *http.Request, right httpapi.Right) error {
 	}
 	switch {
 	case r.URL.Path == "/":
-		return message.Errorf("%w: this page needs a login; run %s on the node for a link", httpapi.ErrForbidden, message.Run("page").Mention())
+		return message.Errorf("%w: this page needs a login; run %s on the node %s for a link", httpapi.ErrForbidden, message.Run("page").Mention(), asNodeUser())
 	case user.err != nil:
 		return fmt.Errorf("%w: %v, so the request needs %s; %s", httpapi.ErrForbidden, reason, c.secret.explain(), remedyOtherUsers)
 	}
-	return fmt.Errorf("%w: this node serves only its own user and root, but %v; run the command with sudo or as the node's user; %s",
-		httpapi.ErrForbidden, reason, remedyOtherUsers)
+	return fmt.Errorf("%w: this node serves only its own user and root, but %v; run the command %s; %s",
+		httpapi.ErrForbidden, reason, asNodeUser(), remedyOtherUsers)
+}
+
+// asNodeUser completes "run the command", so that the command can read the node's data directory.
+func asNodeUser() string {
+	return message.BySystem(asUser(userdb.OwnName()), "as administrator or as the node's user")
+}
+
+// asUser names sudo only for the users as whom no operator logs in.
+func asUser(name string) string {
+	if name == "root" || name == "bucket-relay" {
+		return "with sudo"
+	}
+	return "as the user " + name
 }
 
 const remedyOtherUsers = "to serve other users, the node needs plain_from or `insecure: true`"
@@ -142,8 +156,8 @@ func openLocalSecret(cfg Config) (*localSecret, error) {
 
 // explain names the secret, and says how a command gets it.
 func (t *localSecret) explain() string {
-	return fmt.Sprintf("the token in %s; run the command %s or as the node's user, and set BUCKET_RELAY_DATA_DIR if that directory is not the default",
-		t.path, message.BySystem("with sudo", "as administrator"))
+	return fmt.Sprintf("the token in %s; run the command %s, and set BUCKET_RELAY_DATA_DIR if that directory is not the default",
+		t.path, asNodeUser())
 }
 
 // isIn reports whether a request has the secret.

@@ -50,3 +50,12 @@ func TestKeylessNodeLooksUpAUserOncePerConnection(t *testing.T) {
 		}
 	}
 }
+
+func TestHintNamesSudoOnlyForRootAndTheService(t *testing.T) {
+	t.Parallel()
+	for user, want := range map[string]string{"root": "with sudo", "bucket-relay": "with sudo", "alice": "as the user alice"} {
+		if got := asUser(user); got != want {
+			t.Errorf("a node of %s says %q, want %q", user, got, want)
+		}
+	}
+}

@@ -105,7 +105,7 @@ func Explain(err error) string {
 	}
 	switch {
 	case errors.Is(err, keyring.ErrOtherKey):
-		return err.Error() + "\nThe token was issued with a different network key. Run '" + service.Sudo + "bucket-relay token new' on a node's machine to create a new token.\n" + credentials.TokenHint
+		return err.Error() + "\nThe token was issued with a different network key. A member's user can create a new token with " + Suggest("token", "new") + ".\n" + credentials.TokenHint
 	case errors.Is(err, keyring.ErrPlain), keyring.IsProxyFault(err): // the message already includes the remedy
 	case errors.Is(err, datadir.ErrLocked):
 		return err.Error() + "\nStop that node. To run two nodes on one machine, give each its own --data-dir and --http."

@@ -7,7 +7,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
-	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
 
@@ -69,7 +69,7 @@ func (c *Change) convertOutbox(s Spool) error {
 	}
 	if queued := QueuedIn(s.Path); queued > 0 {
 		return fmt.Errorf("the outbox %s still has queued files (%d), which a copied directory would not send; run `%sbucket-relay wait`, and repeat this command",
-			s.Path, queued, service.Sudo)
+			s.Path, queued, sudoAsTyped())
 	}
 	if err := c.remove(uploaders, index, s.Path); err != nil {
 		return err
@@ -84,5 +84,13 @@ func (c *Change) checkNotCopied(dir string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is copied, and an outbox would MOVE all its files; if you want that, run `%sbucket-relay close %s`, and repeat this command",
-		dir, service.Sudo, config.ShellWord(dir))
+		dir, sudoAsTyped(), config.ShellWord(dir))
+}
+
+// sudoAsTyped precedes a further command for the same node. It is empty unless this command has needed sudo.
+func sudoAsTyped() string {
+	if userdb.StartedBySudo() {
+		return "sudo "
+	}
+	return ""
 }

@@ -27,8 +27,8 @@ import (
 // The variable that names a token file, and the remedy for a missing token.
 const (
 	TokenVar  = "BUCKET_RELAY_TOKEN_FILE"
-	TokenHint = "Run the command on a node's machine " + service.AsAdmin +
-		" or as the node's user, or set " + TokenVar + " to a file that contains a token."
+	TokenHint = "Run the command on a node's machine as the node's user (for the service, " + service.AsAdmin +
+		"), or set " + TokenVar + " to a file that contains a token."
 )
 
 // Find returns a command's credentials for a network that has a network key: the token in the
