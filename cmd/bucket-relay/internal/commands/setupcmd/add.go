@@ -137,6 +137,7 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 	noteSwitchesLeftOn(c.Stderr, f.options, change.Next)
 	noteTimes(c.Stderr, change.Config, change.Next, time.Now())
 	noteDefaultArchives(c.Stderr, change.Config, change.Next)
+	noteChangedLayouts(c.Stderr, change.Config, change.Next)
 	printNewWarnings(c.Stderr, change.Config.OptionWarnings(), change.Next.OptionWarnings())
 	printNewWarnings(c.Stderr, change.Config.SelectionWarnings(), change.Next.SelectionWarnings())
 	var tested []testedWebhook

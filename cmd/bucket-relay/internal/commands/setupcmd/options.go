@@ -178,6 +178,22 @@ func noteDefaultArchives(w io.Writer, before, after config.Config) {
 	}
 }
 
+// noteChangedLayouts points out the files that stay at their old paths when an inbox gains or loses by-sender.
+func noteChangedLayouts(w io.Writer, before, after config.Config) {
+	for _, col := range after.Collectors {
+		hadOtherLayout := func(old config.Collector) bool { return old.Spool == col.Spool && old.BySender != col.BySender }
+		if !slices.ContainsFunc(before.Collectors, hadOtherLayout) {
+			continue
+		}
+		content, _ := setup.Survey(col.Spool, true, func(string) bool { return true }) // the node reports an unreadable inbox
+		if content.Files > 0 {
+			fmt.Fprintf(w, "note: %s has %s, which by-sender does not move; a copied file there is no longer updated at its old path. "+
+				"Run 'bucket-relay wait --repair' on each node that copies to %s, and then delete the old copies\n",
+				col.Spool, console.Count(content.Files, "file", "files"), col.Cluster)
+		}
+	}
+}
+
 // noteSwitchesLeftOn explains each no-NAME that has not turned its setting off.
 func noteSwitchesLeftOn(w io.Writer, options setup.LocalOptions, cfg config.Config) {
 	for _, name := range options.LeftOn(cfg) {
