@@ -2665,6 +2665,7 @@ components:
         request: { $ref: '#/components/schemas/TokenRequest' }
         token: { $ref: '#/components/schemas/Token' }
         dry_run: { type: boolean }
+        own_entries: { type: array, items: { type: string }, description: 'Has the flags of join that the old device has reported. The new token does not carry them.' }
     Resend:
       description: 'A request to send archived files again.'
       type: object
@@ -2825,6 +2826,7 @@ components:
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options in `rights`, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.' }
+        own_entries: { type: array, items: { type: string }, description: 'Has at most 16 flags of join, such as `--copy photos=DIRECTORY,tree`, for the entries of the site''s configuration that an invitation cannot recreate.' }
         fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted if the site has not reported them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of the site''s outboxes for at most 32 clusters.' }
@@ -3000,6 +3002,7 @@ components:
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
+        own_entries: { type: array, items: { type: string }, description: 'Has at most 16 flags of join, such as `--copy photos=DIRECTORY,tree`, for the entries of the site''s configuration that an invitation cannot recreate.' }
         fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site whose options exceed the limits.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart.' }
@@ -3256,6 +3259,7 @@ components:
         unopened: { type: array, items: { type: string }, description: 'Has at most 16 scopes of the site''s token, such as send:sales, that have no outbox or inbox.' }
         overridden: { type: array, items: { type: string }, description: 'Has at most 16 clusters whose outbox or inbox differs from the options of the token, because the site''s own entry wins.' }
         own_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps at most 16 clusters to the inbox options that the site''s own entry has and its token lacks.' }
+        own_entries: { type: array, items: { type: string }, description: 'Has at most 16 flags of join, such as `--copy photos=DIRECTORY,tree`, for the entries of the site''s configuration that an invitation cannot recreate.' }
         fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps at most 16 scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted by a site whose options exceed the limits.' }
         fallback_expires: { type: string, format: date-time, description: 'The expiry of the token in the site''s token file. It is omitted unless that token outlasts the site''s renewed token.' }
         stored_key: { type: string, description: 'The id of the network key whose token the site would use after a restart.' }

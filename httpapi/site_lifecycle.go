@@ -67,6 +67,8 @@ type ReplacedSite struct {
 	Request TokenRequest `json:"request"`         // describes the new token
 	Token   *Token       `json:"token,omitempty"` // for the new device; omitted in a dry run
 	DryRun  bool         `json:"dry_run,omitempty"`
+	// OwnEntries has the flags of join that the old device has reported. The new token does not carry them.
+	OwnEntries []string `json:"own_entries,omitempty"`
 }
 
 // FirstDevice is the response to GET /v1/sites/{site}/first.

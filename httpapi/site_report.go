@@ -55,6 +55,9 @@ type SiteReport struct {
 	Overridden []string `json:"overridden,omitempty"`
 	// OwnOptions maps at most 16 clusters to the inbox options that the site's own entry has and its token lacks.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
+	// OwnEntries has at most 16 flags of join, such as `--copy photos=DIRECTORY,tree`, for the entries of the site's
+	// configuration that an invitation cannot recreate.
+	OwnEntries []string `json:"own_entries,omitempty"`
 	// FixedOptions maps at most 16 scopes, such as collect:work, to the options that the site's own configuration decides,
 	// with their values. It is omitted by a site whose options exceed the limits.
 	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`
@@ -112,6 +115,9 @@ func (r SiteReport) Bounded() SiteReport {
 	out.Unopened = boundedNames(r.Unopened)
 	out.Overridden = boundedNames(r.Overridden)
 	out.OwnOptions = boundedOptions(r.OwnOptions)
+	for _, entry := range r.OwnEntries[:min(len(r.OwnEntries), maxSiteSpools)] {
+		out.OwnEntries = append(out.OwnEntries, boundedText(entry, maxSiteText))
+	}
 	out.AppliesSendOptions = r.AppliesSendOptions
 	out.StoredKey = boundedText(r.StoredKey, maxSiteName)
 	out.Level = r.Level

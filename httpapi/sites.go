@@ -98,6 +98,9 @@ type Site struct {
 	Overridden []string `json:"overridden,omitempty"`
 	// OwnOptions maps at most 16 clusters to the inbox options that were chosen at the site. A new device inherits them.
 	OwnOptions map[string][]string `json:"own_options,omitempty"`
+	// OwnEntries has at most 16 flags of join, such as `--copy photos=DIRECTORY,tree`, for the entries of the site's
+	// configuration that an invitation cannot recreate.
+	OwnEntries []string `json:"own_entries,omitempty"`
 	// FixedOptions maps scopes, such as collect:work, to the options that the site's own configuration decides, with their
 	// values. It is omitted if the site has not reported them.
 	FixedOptions map[string]map[string]string `json:"fixed_options,omitzero"`

@@ -91,6 +91,7 @@ func reportManaged(r httpapi.SiteReport, cfg config.Config) httpapi.SiteReport {
 	}
 	r.Overridden = cfg.Overridden
 	r.OwnOptions = cfg.OwnOptions
+	r.OwnEntries = cfg.OwnEntries()
 	r.FixedOptions = cfg.FixedOptions()
 	r.AppliesSendOptions = true
 	if slices.ContainsFunc(cfg.Collectors, func(c config.Collector) bool { return c.IsOfWork }) {

@@ -236,6 +236,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.Windows = r.Windows
 	s.Host = r.Host
 	s.Retained = r.Retained.After(now.Sub(r.At))
+	s.OwnEntries = slices.Clone(r.OwnEntries)
 	s.OwnOptions = maps.Clone(r.OwnOptions)
 	if r.Files > 0 {
 		s.Oldest = new(r.At.Add(-time.Duration(r.OldestS) * time.Second))

@@ -344,6 +344,9 @@ func (a Admin) ReplaceSite(r *admin.Request, site string, req httpapi.SiteReplac
 		return out, err
 	}
 	out = httpapi.ReplacedSite{Old: holders.Describe(selected[0]), DryRun: req.DryRun}
+	if devices := selected[0].Devices; len(devices) > 0 {
+		out.OwnEntries = devices[0].OwnEntries
+	}
 	out.Request, err = holders.Successor(selected[0], req, time.Now())
 	if err != nil {
 		return out, err

@@ -262,7 +262,7 @@ func sameNode(a, b httpapi.SiteReport) bool {
 // sameManagement compares what the site accepts from the network, and where it deviates from its token.
 func sameManagement(a, b httpapi.SiteReport) bool {
 	sameOverrides := slices.Equal(a.Overridden, b.Overridden) && maps.EqualFunc(a.OwnOptions, b.OwnOptions, slices.Equal)
-	sameOverrides = sameOverrides && reflect.DeepEqual(a.FixedOptions, b.FixedOptions)
+	sameOverrides = sameOverrides && reflect.DeepEqual(a.FixedOptions, b.FixedOptions) && slices.Equal(a.OwnEntries, b.OwnEntries)
 	return a.Managed == b.Managed && a.AppliesSendOptions == b.AppliesSendOptions && slices.Equal(a.Unopened, b.Unopened) && sameOverrides
 }
 

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -73,6 +76,7 @@ func inviteReplacement(
 	if req.DryRun {
 		return cli.Show(c, newReplacementPreview(result), nil, func(w io.Writer, p replacementPreview) {
 			p.print(w)
+			printOwnEntries(w, result)
 			view.PrintFateOfFiles(c, w, result.Old, view.CountWaiting(ctx, c.Node, []httpapi.RevokedSite{result.Old}))
 		})
 	}
@@ -108,7 +112,23 @@ func inviteReplacement(
 		fmt.Fprintln(c.Stderr, "note: the network does not record a site's own directories; if the old device had any, repeat them, as in --collect CLUSTER=DIRECTORY")
 	}
 	fmt.Fprintln(c.Stderr, "keep the invitation secret, and pass it to 'sudo bucket-relay join --start' on the new device; on a device that is already configured, use 'join --renew'")
+	printOwnEntries(c.Stderr, result)
 	return cli.Show(c, out, nil, printInvited)
+}
+
+// printOwnEntries prints the command that gives a new device the settings which no invitation carries. A thief of the old
+// device may have chosen them, so the operator must see them.
+func printOwnEntries(w io.Writer, r httpapi.ReplacedSite) {
+	var flags string
+	for _, entry := range r.OwnEntries {
+		if flag, value, _ := strings.Cut(entry, " "); slices.Contains([]string{"--send", "--copy", "--collect"}, flag) {
+			flags += " " + flag + " " + config.ShellWord(value)
+		}
+	}
+	if flags != "" {
+		fmt.Fprintln(w, "the old device has reported settings that no invitation carries; check them, and join with its directories:")
+		fmt.Fprintf(w, "  sudo bucket-relay join %s.invite%s --start\n", r.Old.Name, console.Printable(flags))
+	}
 }
 
 // explainReplacement adds a remedy to the error for an unknown site.
