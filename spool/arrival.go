@@ -32,6 +32,11 @@ type Arrival struct {
 	MTime time.Time
 	// Position orders the versions of a file from one node.
 	Position Position
+	// Retry is 0 unless an operator has retried the item's job. It rises with each such retry, and is above the seq of the
+	// item's first id. The results of a retry replace those of the earlier runs.
+	Retry uint64
+	// Deleted has some former files of the item's copied directory. The item's results may take the names of their results.
+	Deleted PathSums
 	// Wins makes the item replace the version of any other outbox in an inbox that replaces files.
 	Wins bool
 	// Confirmed is the highest tally that the inbox has stated to the item's outbox, or nil if that outbox keeps none.

@@ -80,6 +80,10 @@ func (id ID) String() string {
 	return string(appendClaimID(b, id.Epoch, id.Seq))
 }
 
+// IsFixed reports whether no other collector may take the item over, as in a cluster of mode all. The lowest bit of a seq
+// that encodes a time says so.
+func (id ID) IsFixed() bool { return id.Seq >= FirstTimedSeq && id.Seq&1 == 1 }
+
 // MarshalText encodes the id as String does, for logs and JSON.
 func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 

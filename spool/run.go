@@ -3,189 +3,31 @@ package spool
 import (
 	"cmp"
 	"crypto/rand"
-	"crypto/sha256"
-	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"path"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 )
-
-// A worker's inbox derives the Origin of each job from the job's upload. The worker then states a Run with each result,
-// so that the results' inbox knows which results belong together, and which are the newer ones. The derivations must
-// never change, because nodes of different versions must agree.
 
 const (
 	// MaxRunResults is the number of results that one run may have.
 	MaxRunResults = 1_000_000
-	// maxShownBytes limits each text of a [Run], so that a tag fits into a symbolic link on every file system.
-	maxShownBytes = 160
 	runIDBytes    = 8
-	nameSumBytes  = 8
-	// maxSuffixes is the number of suffixes that [NameSum.Restore] tries to remove.
-	maxSuffixes = 4
+	// anonymousPool is the pool of an anonymous run, because a collector of version 0.12.0 requires a pool.
+	anonymousPool = "each"
 )
-
-// InputID identifies an input across its versions. It has 32 lower-case hexadecimal digits.
-type InputID string
-
-// Branch distinguishes the jobs that a chain makes of one input. It has 32 lower-case hexadecimal digits.
-type Branch string
-
-// Trunk is the Branch of the input's own job.
-const Trunk Branch = "00000000000000000000000000000000"
-
-func digestOf(parts ...string) string { return string(NewFileID([]byte(strings.Join(parts, "\n")))) }
-
-// Version is the place of one version of an input in its sender's order.
-//
-// The text form is <run, hex>.<seq, hex>.<resend, hex>.
-type Version struct {
-	Position Position
-	// Resend is the seq of the job's id, because a resend from an archive has the position of its original. It is 0 for a
-	// copied file, whose resend has a new position.
-	Resend uint64
-}
-
-// Compare orders two versions of one input like [cmp.Compare].
-func (v Version) Compare(other Version) int {
-	return cmp.Or(v.Position.Compare(other.Position), cmp.Compare(v.Resend, other.Resend))
-}
-
-// String returns the text form.
-func (v Version) String() string {
-	return fmt.Sprintf("%x.%x.%x", v.Position.Run, v.Position.Seq, v.Resend)
-}
-
-// MarshalText encodes the version as String does.
-func (v Version) MarshalText() ([]byte, error) { return []byte(v.String()), nil }
-
-// UnmarshalText reads the text form. Errors wrap ErrID.
-func (v *Version) UnmarshalText(text []byte) error {
-	at := max(0, strings.LastIndexByte(string(text), '.'))
-	position, err := ParsePosition(string(text[:at]))
-	if err != nil {
-		return err
-	}
-	resend, err := strconv.ParseUint(string(text[at+1:]), 16, 64)
-	if err != nil {
-		return fmt.Errorf("%w: %.60q is not a version", ErrID, text)
-	}
-	*v = Version{Position: position, Resend: resend}
-	return nil
-}
-
-// Input names a job's file for a person. A worker states it, so it is untrusted.
-type Input struct {
-	Sender string `json:"sender,omitempty"`
-	// Path is the file's path at that sender. A path of more than 160 bytes is shortened; see [ShortenPath].
-	Path string `json:"path"`
-}
-
-// ShortenPath returns a path as an [Input] has it. An ellipsis replaces the beginning of a long path.
-func ShortenPath(path string) string {
-	const ellipsis = "…"
-	if len(path) <= maxShownBytes {
-		return path
-	}
-	return ellipsis + strings.ToValidUTF8(path[len(path)-maxShownBytes+len(ellipsis):], "")
-}
-
-// NameSum is a hash of a name. It has 16 lower-case hexadecimal digits.
-type NameSum string
-
-// SumOfName returns the NameSum of a name or a path.
-func SumOfName(name string) NameSum {
-	sum := sha256.Sum256([]byte(name))
-	return NameSum(hex.EncodeToString(sum[:nameSumBytes]))
-}
-
-var numberSuffix = regexp.MustCompile(`~[0-9]+`)
-
-// Restore returns the name that has the sum, given that name with suffixes from [SuffixedName]. It returns any other
-// name unchanged.
-func (s NameSum) Restore(name string) string {
-	suffixes := numberSuffix.FindAllStringIndex(name, -1)
-	candidates := []string{name}
-	for _, at := range slices.Backward(suffixes[max(0, len(suffixes)-maxSuffixes):]) {
-		for _, longer := range candidates {
-			candidates = append(candidates, longer[:at[0]]+longer[at[1]:])
-		}
-	}
-	for _, candidate := range candidates[1:] {
-		if SumOfName(candidate) == s {
-			return candidate
-		}
-	}
-	return name
-}
-
-// Origin says of which input a job is. In a chain, that is the input of the first pool.
-type Origin struct {
-	// Input also depends on the pools that precede this job's pool in a chain.
-	Input   InputID
-	Branch  Branch
-	Version Version
-	// IsCopied reports that the input is a file of a copied directory, so that its path identifies it.
-	IsCopied bool
-	First    Input
-}
-
-// NewOrigin returns the origin of an upload that is no result. owner names the sender's credentials, and id is the
-// file's id before any move. Each file that passes through an outbox is an input of its own, even under a used name.
-func NewOrigin(a Arrival, owner string, id ID) Origin {
-	o := Origin{
-		Branch:   Trunk,
-		Version:  Version{Position: a.Position},
-		IsCopied: a.Confirmed != nil, // only a copied directory keeps tallies
-		First:    Input{Sender: a.From, Path: ShortenPath(a.Name)},
-	}
-	claim := ""
-	if !o.IsCopied {
-		claim = a.Position.String()
-		o.Version.Resend = id.Seq
-	}
-	o.Input = InputID(digestOf("input", owner, id.Spool.String(), claim, a.Name))
-	return o
-}
-
-// TagLine returns the line of a tag for the job with the given path.
-func (o Origin) TagLine(name string) string {
-	return OriginTag + strings.Join(append(o.fields(), string(SumOfName(path.Base(name)))), ";")
-}
-
-const originFields = 6
-
-func (o Origin) fields() []string {
-	return []string{
-		string(o.Input), string(o.Branch), o.Version.String(), formatFlag(o.IsCopied),
-		encodeText(o.First.Sender), encodeText(o.First.Path),
-	}
-}
-
-func (p *fieldParser) origin() (o Origin) {
-	o.Input = InputID(p.hex(fileIDBytes))
-	o.Branch = Branch(p.hex(fileIDBytes))
-	p.require(o.Version.UnmarshalText([]byte(p.next())) == nil)
-	o.IsCopied = p.flag()
-	o.First = p.input()
-	return o
-}
 
 // Run is what a result states about the attempt that has made it.
 //
-// The text form has these fields, separated by semicolons. Texts are in unpadded base64url, and flags are 0 or 1. A
-// parser ignores further fields.
+// The text form has these fields, separated by semicolons. Texts are in unpadded base64url, and flags are 0 or 1. Version
+// 0.12.0 states only the first line. A parser ignores further fields.
 //
-//	input;branch;version;copied;first sender;first path;pool;id;results;last;name sum;sender;path
+//	input;branch;version;copied;first sender;first path;pool;id;results;last;name sum;sender;path;
+//	root;source;deleted;spread;first pool;retained;anonymous
 type Run struct {
 	Origin
-	// Pool is the cluster of the worker. A collector accepts a Run only from a sender that may collect for that cluster.
+	// Pool is the cluster of the job's inbox. A collector accepts a Run only from a sender that may collect for that cluster.
 	Pool string
 	// ID is random. It has 16 lower-case hexadecimal digits.
 	ID string
@@ -197,32 +39,61 @@ type Run struct {
 	Name NameSum
 	// Via is the job's own file in a chain, and otherwise zero.
 	Via Input
+	// IsRetained reports that the job's sender keeps the input until the run is published, and can repeat the job.
+	// Otherwise the results may be the only copy.
+	IsRetained bool
+	// IsAnonymous reports that the job's file had no origin. Such a run belongs to no pool, and is its own input.
+	IsAnonymous bool
 }
 
-// NewRun begins a run of the job with the given tag and path. It also returns that path without a suffix that the
-// worker's inbox has added to a version of a copied file. ok is false if the tag has no origin. The caller sets Results,
-// IsLast and Name.
-func NewRun(inputTag, inputPath string) (_ Run, original string, ok bool) {
-	p := fieldParser{fields: strings.Split(tagLine(inputTag, OriginTag), ";")}
-	r := Run{Origin: p.origin(), Pool: tagLine(inputTag, WorkerTag)}
-	sum := NameSum(p.hex(nameSumBytes))
-	if p.isInvalid || r.Pool == "" {
-		return Run{}, inputPath, false
-	}
-	if r.IsCopied {
-		dir, base := path.Split(inputPath)
-		inputPath = dir + sum.Restore(base)
-	}
-	if r.Branch != Trunk {
-		r.Via = Input{Sender: SenderOf(inputTag), Path: ShortenPath(inputPath)}
-	}
+// NewRun begins a run of the job with the given tag and path. It also returns that path without a suffix that the job's
+// inbox has added. The caller sets Results, IsLast, Name and IsRetained.
+func NewRun(inputTag, inputPath string) (_ Run, original string) {
 	var id [runIDBytes]byte
 	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
-	r.ID = hex.EncodeToString(id[:])
-	return r, inputPath, true
+	r := Run{ID: hex.EncodeToString(id[:]), Pool: tagLine(inputTag, WorkerTag)}
+
+	p := fieldParser{fields: strings.Split(tagLine(inputTag, OriginTag), ";")}
+	r.Origin = p.origin()
+	sum := NameSum(p.hex(nameSumBytes))
+	if p.hasMore() {
+		p.lineage(&r.Origin)
+		r.Pool = cmp.Or(r.Pool, p.next())
+	}
+	if p.isInvalid || r.Pool == "" {
+		return anonymousRun(r.ID, Input{Sender: SenderOf(inputTag), Path: ShortenPath(inputPath)}), inputPath
+	}
+	dir, base := path.Split(inputPath)
+	original = dir + sum.Restore(base)
+	if r.Branch != Trunk {
+		r.Via = Input{Sender: SenderOf(inputTag), Path: ShortenPath(original)}
+	}
+	return r, original
 }
 
-// RunOf returns the run in the tag of a worker's output, or nil if it has no valid one.
+func anonymousRun(id string, first Input) Run {
+	input := InputID(digestOf("anonymous", id))
+	return Run{
+		Origin:      Origin{Root: input, Input: input, Branch: Trunk, Version: Version{Position: Position{Run: 1, Seq: 1}}, First: first},
+		Pool:        anonymousPool,
+		ID:          id,
+		IsAnonymous: true,
+	}
+}
+
+// ConfinedTo returns an anonymous run with only those statements that any sender may make. Its input then depends on the
+// sender's outbox, so it cannot affect the results of another sender.
+func (r Run) ConfinedTo(outbox SpoolID) Run {
+	confined := anonymousRun(outbox.String()+r.ID, r.First)
+	confined.Branch = r.Branch
+	confined.ID = r.ID
+	confined.Results = r.Results
+	confined.IsLast = r.IsLast
+	confined.Name = r.Name
+	return confined
+}
+
+// RunOf returns the run in the tag of an output, or nil if it has no valid one.
 func RunOf(tag string) *Run {
 	line := tagLine(tag, RunTag)
 	if line == "" {
@@ -234,7 +105,8 @@ func RunOf(tag string) *Run {
 
 // ParseRun reads the text form. The caller must validate Pool. Errors wrap ErrID.
 func ParseRun(text string) (*Run, error) {
-	p := fieldParser{fields: strings.SplitN(text, ";", originFields+8)}
+	const maxFields = 32
+	p := fieldParser{fields: strings.SplitN(text, ";", maxFields)}
 	r := &Run{Origin: p.origin()}
 	r.Pool = p.next()
 	r.ID = p.hex(runIDBytes)
@@ -242,6 +114,11 @@ func ParseRun(text string) (*Run, error) {
 	r.IsLast = p.flag()
 	r.Name = NameSum(p.hex(nameSumBytes))
 	r.Via = p.input()
+	if p.hasMore() {
+		p.lineage(&r.Origin)
+		r.IsRetained = p.flag()
+		r.IsAnonymous = p.flag()
+	}
 	p.require(r.Results >= 1 && r.Results <= MaxRunResults)
 	p.require(r.Results > 1 || r.IsLast)
 	if p.isInvalid {
@@ -252,8 +129,10 @@ func ParseRun(text string) (*Run, error) {
 
 // String returns the text form.
 func (r Run) String() string {
-	return strings.Join(append(r.fields(), r.Pool, r.ID, strconv.Itoa(r.Results), formatFlag(r.IsLast), string(r.Name),
-		encodeText(r.Via.Sender), encodeText(r.Via.Path)), ";")
+	fields := append(r.fields(), r.Pool, r.ID, strconv.Itoa(r.Results), formatFlag(r.IsLast), string(r.Name),
+		encodeText(r.Via.Sender), encodeText(r.Via.Path))
+	fields = append(fields, r.lineageFields()...)
+	return strings.Join(append(fields, formatFlag(r.IsRetained), formatFlag(r.IsAnonymous)), ";")
 }
 
 // MarshalText encodes the run as String does.
@@ -269,20 +148,32 @@ func (r *Run) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Owner returns the id under which an inbox records the run's input. It depends on the pool, so a worker cannot affect
-// the results of another pool.
-func (r Run) Owner() InputID { return InputID(digestOf("pool", string(r.Input), r.Pool)) }
+// Owner returns the id under which an inbox records the run's input. It depends on all pools on the way, so a run
+// neither removes nor supersedes the results of another pool.
+func (r Run) Owner() InputID { return OwnerOf(r.Input, r.Pool) }
 
-// Onward returns the origin of the job that a result with the given path becomes in the next pool.
-func (r Run) Onward(name string) Origin {
+// OwnerOf returns [Run.Owner] for the given fields.
+func OwnerOf(input InputID, pool string) InputID {
+	return InputID(digestOf("pool", string(input), pool))
+}
+
+// Onward returns the origin of the job that a result with the given path becomes in the next pool. id is that job's id.
+func (r Run) Onward(name string, id ID) Origin {
 	o := r.Alone(name).Origin
 	o.Input = r.Owner()
+	o.FirstPool = cmp.Or(r.FirstPool, sumOfPool(r.Pool))
+	switch {
+	case id.IsFixed():
+		o.Spread = SpreadAll
+	case r.Spread != SpreadOne: // two jobs with this origin may have different files
+		o.Spread = SpreadUnknown
+	}
 	return o
 }
 
 // Alone returns the run of a result with the given path that does not wait for the other results.
 func (r Run) Alone(name string) Run {
-	r.Branch = Branch(digestOf("branch", string(r.Branch), r.Name.Restore(name)))
+	r.Branch = r.Branch.Sub(r.Name.Restore(name))
 	r.Results = 1
 	r.IsLast = true
 	return r
@@ -291,58 +182,19 @@ func (r Run) Alone(name string) Run {
 // JobPath returns the path of the job's own file.
 func (r Run) JobPath() string { return cmp.Or(r.Via.Path, r.First.Path) }
 
-func formatFlag(isSet bool) string {
-	if isSet {
-		return "1"
-	}
-	return "0"
-}
-
-func encodeText(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
-
-// fieldParser reads the fields of an Origin or a Run in their order, and remembers whether any was invalid.
-type fieldParser struct {
-	fields    []string
-	isInvalid bool
-}
-
-func (p *fieldParser) require(isValid bool) { p.isInvalid = p.isInvalid || !isValid }
-
-func (p *fieldParser) next() string {
-	if len(p.fields) == 0 {
-		p.isInvalid = true
+// PoolsLine returns the line of a published result's tag that [IsResultOf] reads.
+func (r Run) PoolsLine() string {
+	if r.IsAnonymous {
 		return ""
 	}
-	field := p.fields[0]
-	p.fields = p.fields[1:]
-	return strings.Clone(field)
+	return PoolsTag + string(sumOfPool(r.Pool)) + " " + string(r.FirstPool)
 }
 
-func (p *fieldParser) hex(bytes int) string {
-	field := p.next()
-	p.require(isHexOf(field, bytes))
-	return field
-}
-
-func (p *fieldParser) flag() bool {
-	field := p.next()
-	p.require(field == "0" || field == "1")
-	return field == "1"
-}
-
-func (p *fieldParser) text() string {
-	raw, err := base64.RawURLEncoding.DecodeString(p.next())
-	p.require(err == nil && len(raw) <= maxShownBytes && utf8.Valid(raw))
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return '?'
-		}
-		return r
-	}, string(raw))
-}
-
-func (p *fieldParser) input() (in Input) {
-	in.Sender = p.text()
-	in.Path = p.text()
-	return in
+// IsResultOf reports whether a tag belongs to a result of a pool, or of a chain that begins with that pool.
+func IsResultOf(tag, pool string) bool {
+	if run := RunOf(tag); run != nil {
+		tag = run.PoolsLine()
+	}
+	line := tagLine(tag, PoolsTag)
+	return line != "" && strings.Contains(line, string(sumOfPool(pool)))
 }

@@ -17,10 +17,11 @@ import (
 //	#<tracking id>             only in an inbox that acknowledges processed files
 //	=<file id>                 the same, or for the output of a worker; each derives an id for other files
 //	><id seed>                 only for the output of a worker
-//	%<run>                     the same, and only in the worker's outbox
-//	~<input> <version>         only for a result in an inbox that replaces files or has the option results
+//	%<run>                     only for an output that has not reached an inbox
+//	~<input> <version>         only for a result in an inbox that replaces files
+//	+<pool> <first pool>       only for a result; two hashes
 //	*<cluster>                 only in the inbox of a worker
-//	&<origin>;<name sum>       the same, and only for a file from an outbox
+//	&<origin>                  only for a file from an outbox that may become a job; see [Origin.TagLine]
 //	@<name of the sender>
 //	possible-duplicate
 const (
@@ -40,6 +41,8 @@ const (
 	RunTag = "\n%"
 	// ResultTag precedes [Run.Owner] and the [Version] in a tag.
 	ResultTag = "\n~"
+	// PoolsTag precedes the pools that have made a result; see [IsResultOf].
+	PoolsTag = "\n+"
 	// OriginTag precedes the [Origin] in a tag.
 	OriginTag = "\n&"
 	// WorkerTag precedes the cluster in the tag of a worker's file.

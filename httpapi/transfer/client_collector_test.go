@@ -189,6 +189,29 @@ func TestConnectionLimitIsRefused(t *testing.T) {
 	})
 }
 
+func TestRetryAndDeletedOriginalsReachTheInboxInABatch(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		in := newFakeInbox(t)
+		to := link.Endpoint{Address: serveCollector(t, in, func(*Collector) {}).addr}
+		client := newTestClient(t)
+		all := offers(3, 10)
+		all[1].Retry = 0xabc
+		all[2].Deleted = spool.PathSums("").With("film.avi")
+		if _, err := client.Put(t.Context(), to, all[0]); err != nil { // the response announces compact batches
+			t.Fatal(err)
+		}
+		if _, err := client.PutBatch(t.Context(), to, all[1:]); err != nil || len(in.arrivals) != len(all) {
+			t.Fatal(len(in.arrivals), err)
+		}
+		for i, a := range in.arrivals {
+			if a.Retry != all[i].Retry || a.Deleted != all[i].Deleted {
+				t.Errorf("%s arrived as %+v", all[i].Name, a)
+			}
+		}
+	})
+}
+
 func TestRunReachesTheInboxOnlyFromAWorkerOfItsPool(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

@@ -168,11 +168,11 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if c.cfg.OpenBase != nil {
 		w.Header().Set(headerPatches, formatBool(true))
 	}
-	updates := c.cfg.Updates && len(r.Header[headerSource]) > 0
-	if updates {
+	isCopied := len(r.Header[headerSource]) > 0
+	if isCopied && c.cfg.Updates {
 		w.Header().Set(headerUpdates, formatBool(true))
 	}
-	if updates || c.cfg.OpenBase != nil || c.cfg.Worker != nil {
+	if isCopied || c.cfg.OpenBase != nil || c.cfg.Worker != nil {
 		w.Header().Set(headerPositions, formatBool(true))
 	}
 	if isInOrder(r) {
@@ -309,7 +309,7 @@ func (c *Collector) attribute(a *spool.Arrival, s requestSender) {
 	if c.cfg.NameSender != nil {
 		a.From = c.cfg.NameSender(s.credentials, s.statedName, lastHop(a.Hops))
 	}
-	if a.Run != nil && !c.maySpeakFor(s, a.Run.Pool) {
+	if a.Run != nil && !a.Run.IsAnonymous && !c.maySpeakFor(s, a.Run.Pool) {
 		a.Run = nil
 	}
 }

@@ -189,11 +189,12 @@ func appendDelta(b []byte, previous, s string) []byte {
 }
 
 // fitsCompact reports whether every field of the offers is within the limits of the compact format. The format has no
-// flags for Wins, IDSeed and Run, because a collector of 0.12.0 would reject the whole batch.
+// flags for Wins, IDSeed and the fields of jobs, because a collector of 0.12.0 would reject the whole batch.
 func fitsCompact(offers []link.Offer) bool {
 	const markBytes = 35 // the longest text of a watermark, with its separator
 	for _, o := range offers {
-		needsHeaders := o.Wins || o.IDSeed != "" || o.Run != nil
+		describesJob := o.Run != nil || o.Retry != 0 || o.Deleted != ""
+		needsHeaders := o.Wins || o.IDSeed != "" || describesJob
 		if needsHeaders || max(len(o.Name), len(o.Hops), len(o.Settled)*markBytes) > maxFieldBytes {
 			return false
 		}

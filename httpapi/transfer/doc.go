@@ -33,9 +33,10 @@
 //
 // "Relay-File-Seed: <seed>" states a file's [spool.IDSeed]. A compact batch cannot state it.
 //
-// "Relay-Run: <run>" states the [spool.Run] of a result. A collector ignores it unless
-// the sender may collect for the run's pool. A compact batch cannot state it. An inbox with the option `results` responds
-// to the run's last result with 409 "run-incomplete" until it has the others.
+// "Relay-Run: <run>" states the [spool.Run] of a result. A collector ignores it unless the run is anonymous, or the
+// sender may collect for its pool. An inbox that publishes runs whole responds to the last result with 409
+// "run-incomplete" until it has the others. "Relay-Retry: <hex>" and "Relay-Deleted: <sums>" state [spool.Arrival.Retry]
+// and [spool.Arrival.Deleted] of a job. A compact batch cannot state these three.
 //
 // # Batches
 //

@@ -28,6 +28,8 @@ const (
 	headerDigestFollows     = "Relay-Digest-Follows"
 	headerIDSeed            = "Relay-File-Seed"
 	headerRun               = "Relay-Run"
+	headerRetry             = "Relay-Retry"
+	headerDeleted           = "Relay-Deleted"
 	headerHops              = "Relay-Hops"
 	headerSender            = "Relay-Sender"  // applies to the whole request: the name that the sender states
 	headerSource            = "Relay-Source"  // applies to the whole request: see spool.Arrival.Source
@@ -80,6 +82,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if o.Cluster != "" {
 		add(headerCluster, o.Cluster)
 	}
+	if o.Deleted != "" {
+		add(headerDeleted, string(o.Deleted))
+	}
 	if o.digestFollows {
 		add(headerDigestFollows, formatBool(true))
 	}
@@ -100,6 +105,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	}
 	if o.PossibleDuplicate {
 		add(headerPossibleDuplicate, formatBool(true))
+	}
+	if o.Retry != 0 {
+		add(headerRetry, strconv.FormatUint(o.Retry, 16))
 	}
 	if o.Run != nil {
 		add(headerRun, o.Run.String())
@@ -134,6 +142,8 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerExecutable, func(s string) (err error) { o.Executable, err = parseBool(s); return })
 	p.read(headerIDSeed, func(s string) (err error) { o.IDSeed, err = parseIDSeed(s); return })
 	p.read(headerRun, func(s string) (err error) { o.Run, err = parseRun(s); return })
+	p.read(headerRetry, func(s string) (err error) { o.Retry, err = parseRetry(s); return })
+	p.read(headerDeleted, func(s string) (err error) { o.Deleted, err = parseDeleted(s); return })
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
 	p.read(headerPossibleDuplicate, func(s string) (err error) { o.PossibleDuplicate, err = parseBool(s); return })
 	p.read(headerSettled, func(s string) (err error) { o.Settled, err = parseWatermarks(s); return })
@@ -169,6 +179,8 @@ var headerFormats = map[string]string{
 	headerKey:               `1 to 128 printable characters in quotes, such as "order-4711"`,
 	headerIDSeed:            "32 lower-case hexadecimal digits, or an id from an outbox",
 	headerRun:               "the text that a worker states",
+	headerRetry:             "a hexadecimal number",
+	headerDeleted:           "up to three hashes of 16 lower-case hexadecimal digits",
 	headerAfter:             "an idempotency key in quotes",
 	headerDigest:            "sha-256=:…:, with the base64 of the 32 bytes between the colons",
 	headerBase:              "the format of " + headerDigest,
@@ -320,6 +332,21 @@ func parseRun(s string) (*spool.Run, error) {
 		return nil, errMalformed
 	}
 	return run, nil
+}
+
+func parseRetry(s string) (uint64, error) {
+	n, err := strconv.ParseUint(s, 16, 64)
+	if err != nil {
+		return 0, errMalformed
+	}
+	return n, nil
+}
+
+func parseDeleted(s string) (spool.PathSums, error) {
+	if sums := spool.PathSums(s); sums.IsValid() {
+		return sums, nil
+	}
+	return "", errMalformed
 }
 
 // parseHops reads the ids of the nodes that a file has passed, first to last, and

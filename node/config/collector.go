@@ -103,6 +103,11 @@ func (c Collector) Updates() bool {
 	return c.OnConflict == "" && !c.Numbered && c.Acknowledge != AcknowledgeProcessed
 }
 
+// ReplacesResults reports whether a newer run of an input replaces the older one. An inbox for a consumer gets every run.
+func (c Collector) ReplacesResults() bool {
+	return c.Results || c.Updates() || c.OnConflict == "replace"
+}
+
 // HasOption reports whether the collector's settings amount to an inbox option.
 func (c Collector) HasOption(name string) bool { return slices.Contains(c.options(), name) }
 

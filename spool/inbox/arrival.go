@@ -109,6 +109,9 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if k.kind == keyPlain {
 		a.Key = k.stageName()
 	}
+	if a.Run != nil && a.Run.IsAnonymous {
+		a.Run = new(a.Run.ConfinedTo(k.id().Spool))
+	}
 	// Acquire the item key before the lookup, so that any earlier upload of the item has finished.
 	if err := in.index.acquire(k); err != nil {
 		return nil, err

@@ -345,7 +345,7 @@ func TestChainKeepsTheResultsOfOneVersion(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir, withResults)
 	part := func(version uint64, text, name string, results ...string) testRun {
-		return runOfJob(newTestRun("a.mov", version, "", "").run.Onward(name), text, results...)
+		return runOfJob(newTestRun("a.mov", version, "", "").run.Onward(name, spool.ID{}), text, results...)
 	}
 	part(1, "old", "1.wav", "1.txt").mustSend(t, in)
 	part(1, "old", "2.wav", "2.txt").mustSend(t, in)

@@ -57,6 +57,9 @@ func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	if a.Run != nil && (t.cfg.Results || t.cfg.OnConflict == ConflictReplace) {
 		tag += resultVersion{input: a.Run.Owner(), version: a.Run.Version}.tagLine()
 	}
+	if a.Run != nil {
+		tag += a.Run.PoolsLine()
+	}
 	if t.cfg.Worker {
 		tag += spool.WorkerTag + t.cfg.Cluster + k.originLine(a)
 	}
@@ -215,14 +218,14 @@ func (k itemKey) fileID(a spool.Arrival) spool.FileID {
 // originLine returns the line of a worker's tag with the origin of a job, or "" if the sender states no order of its files.
 func (k itemKey) originLine(a spool.Arrival) string {
 	if a.Run != nil {
-		return a.Run.Onward(a.Name).TagLine(a.Run.Name.Restore(a.Name))
+		return a.Run.Onward(a.Name, k.id()).TagLine(a.Run.Name.Restore(a.Name), "")
 	}
 	if k.kind != keyItem || a.Position.IsZero() {
 		return ""
 	}
 	id := k.beforeMove(a.IDSeed).id()
 	id.Spool = cmp.Or(a.StatedOutbox, id.Spool)
-	return spool.NewOrigin(a, ownerNameOf(a.Sender), id).TagLine(a.Name)
+	return spool.NewOrigin(a, ownerNameOf(a.Sender), id).TagLine(a.Name, "")
 }
 
 // beforeMove returns k with the seq that the file had before an operator moved it to another queue.

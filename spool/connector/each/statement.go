@@ -22,8 +22,8 @@ type statement struct {
 
 // newStatement begins the statement for an input. inputPath lacks the number of an ordered inbox.
 func newStatement(inputTag, inputPath string) statement {
-	run, original, isJob := spool.NewRun(inputTag, inputPath)
-	return statement{run: run, isJob: isJob, inboxStem: stemOfPath(inputPath), senderStem: stemOfPath(original)}
+	run, original := spool.NewRun(inputTag, inputPath)
+	return statement{run: run, isJob: !run.IsAnonymous, inboxStem: stemOfPath(inputPath), senderStem: stemOfPath(original)}
 }
 
 func stemOfPath(inputPath string) string {

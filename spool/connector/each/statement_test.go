@@ -8,7 +8,7 @@ import (
 
 func jobTag(name string, confirmed *spool.Tally) string {
 	job := spool.Arrival{Name: name, Position: spool.Position{Run: 1, Seq: 1}, Confirmed: confirmed}
-	return spool.WorkerTag + "videos" + spool.NewOrigin(job, "", spool.ID{}).TagLine(name)
+	return spool.WorkerTag + "videos" + spool.NewOrigin(job, "", spool.ID{}).TagLine(name, "")
 }
 
 func TestStatementMarksTheResultThatIsPublishedLast(t *testing.T) {
@@ -28,8 +28,9 @@ func TestStatementMarksTheResultThatIsPublishedLast(t *testing.T) {
 	}
 }
 
-func TestStatementUndoesOnlyTheSuffixOfAnotherVersion(t *testing.T) {
-	for wanted, confirmed := range map[string]*spool.Tally{"talk": {}, "talk~2": nil} {
+func TestStatementUndoesTheSuffixOfTheInbox(t *testing.T) {
+	const wanted = "talk"
+	for _, confirmed := range []*spool.Tally{{}, nil} {
 		s := newStatement(jobTag("d/talk.mov", confirmed), "d/talk~2.mov")
 		s.add("d/talk~2-1.png") // a program has derived the name from its input
 		restored := spool.RunOf(s.tagLine("d/talk~2-1.png")).Name.Restore("d/talk~2-1.png")
