@@ -1,6 +1,6 @@
 # Runs the programs of the manual's examples for `each --results` as real services. Each job travels from an outbox through
 # the program's inbox and a second outbox to a last inbox. `.ci/packages real_programs` runs this scenario.
-# It then runs scripts that write into their current directory, two at a time, as services of `work --scratch`.
+# It then runs scripts that write into their current directory, two at a time, as services of `work`.
 
 program_packages=(ffmpeg tesseract-ocr poppler-utils unzip fonts-dejavu-core)
 
@@ -32,7 +32,7 @@ with_programs() { # with_programs DIR
   began=$SECONDS
   encodes_in_two_passes
   recognizes_documents
-  echo "packages: two-pass ffmpeg and an OCR script ran with --scratch --parallel 2 in $((SECONDS - began))s"
+  echo "packages: two-pass ffmpeg and an OCR script ran with --parallel 2 in $((SECONDS - began))s"
 }
 
 # start_chains NAME… starts a node that sends /opt/NAME/jobs to /opt/NAME/in, and /opt/NAME/done to /opt/NAME/next.
@@ -146,7 +146,7 @@ start_pool() {
     "meet() { touch $dir/slots/\$RELAY_SLOT; until [ -e $dir/slots/1 ] && [ -e $dir/slots/2 ]; do sleep 0.1; done; }" "${@:2}" |
     install /dev/stdin "$dir/script"
   bucket-relay invite "$1-pool" --work "$1" --send "$1-done" >"$dir/invitation"
-  env -C "$dir" bucket-relay work invitation --scratch --parallel 2 --tries 1 --timeout 2m --allow slots --start -- ./script {} {result}
+  env -C "$dir" bucket-relay work invitation --parallel 2 --tries 1 --timeout 2m --allow slots --start -- ./script {} {result}
 }
 
 # pool_delivers NAME CORRUPT RESULT… checks that the corrupt input fails, that exactly the results arrive, and that no

@@ -171,7 +171,7 @@ waits_for_an_absent_member() {
 
 serves_several_pools() {
   local unit=bucket-relay-work@scans pid
-  succeeds n2 'sudo install -d -o bucket-relay /opt/disk; cd /opt
+  succeeds n2 'cd /opt
     sudo bucket-relay work - --dir disk --stdout --start -- tr a-z A-Z <~/scans.invite'
   submit_job page scans
   submit_job both
@@ -180,6 +180,9 @@ serves_several_pools() {
   pid=$(unit_value MainPID $unit)
   says n2 "echo [\$(sudo ls /proc/$pid/root/{etc/bucket-relay/work,var/lib/bucket-relay-work} | grep -v :)]" '[scans scans]'
   says n2 'sudo ls /opt/disk' bucket-relay-work-
+  succeeds n2 "sudo systemctl stop $unit; sudo rm -r /opt/disk; sudo systemctl start $unit" # as a boot empties /dev/shm
+  submit_job rebooted scans
+  retry on n1 'grep -qx REBOOTED done/rebooted'
   says n2 'sudo bucket-relay work scans.invite --dir /opt/disk --idle-exit 1s --stdout --start -- cat' 'stays stopped'
   retry on n2 "[[ \$(sudo systemctl show --value -p SubState $unit) == dead ]]"
   succeeds n2 "$(on n2 'sudo bucket-relay work --stop 2>&1 || true' | sed -n "s/.*$unit remains; to remove it, run: //p" | grep .)"

@@ -89,7 +89,7 @@ func TestPoolOfNumberedWorkers(t *testing.T) {
 				w.stopEach()
 				w.restartWith("worker: true", "numbered: true")
 				w.consume(func(ctx context.Context) {
-					cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: 1, Tries: 5, Ordered: isOrdered, Poller: simnet.Poll}
+					cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: 1, Tries: 5, IgnoresOrder: !isOrdered, Poller: simnet.Poll}
 					if err := each.Run(ctx, ctx, cfg); err != nil {
 						t.Error(err)
 					}

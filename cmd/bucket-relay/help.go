@@ -38,7 +38,7 @@ const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on m
   a$ sudo bucket-relay join a.invite --send files=/srv/A --start
 
   # Convert a library of videos on any number of machines:
-  nas$ sudo bucket-relay init --copy "videos=/srv/films,match=*.mkv" --collect done=/srv/mp4,results --start
+  nas$ sudo bucket-relay init --copy "videos=/srv/films,match=*.mkv" --collect done=/srv/mp4 --start
   nas$ sudo bucket-relay invite farm --work videos --send done > farm.invite
   any$ bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"`
 

@@ -20,7 +20,7 @@ x-service: &service
 x-worker: &worker
   <<: *service
   # Your command follows the two dashes. It reads a file from its standard input, and prints the result.
-  command: [bucket-relay, each, /inbox, --out, /outbox, --empty, fail, --grace, 20s, --, tr, a-z, A-Z]
+  command: [bucket-relay, each, /inbox, --out, /outbox, --grace, 20s, --, tr, a-z, A-Z]
   stop_grace_period: 30s
 
 services:

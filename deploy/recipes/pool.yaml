@@ -32,7 +32,7 @@ services:
   worker:
     <<: *service
     # Your command follows the two dashes. It reads a file from its standard input, and prints the result.
-    command: [bucket-relay, work, /run/secrets/invitation, --stdout, --empty, fail, --grace, 20s, --, tr, a-z, A-Z]
+    command: [bucket-relay, work, /run/secrets/invitation, --stdout, --grace, 20s, --, tr, a-z, A-Z]
     stop_grace_period: 40s # longer than --grace, because the worker then sends its results
     secrets: [invitation]
 

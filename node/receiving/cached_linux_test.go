@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
@@ -161,6 +162,23 @@ func TestProgressHidesTheOutputWithoutSendErrors(t *testing.T) {
 		pass(benchJobTime)
 		if job := b.act(spool.JobProgress, "fail"); job.Failure != (spool.Failure{Code: "exit-1", Attempts: 1}) {
 			t.Errorf("got %+v", job)
+		}
+	})
+}
+
+func TestWorkerTellsItsErrorsToMembersAndWorkersButNotToSites(t *testing.T) {
+	const node = "0123456789abcdef"
+	testWork(t, func(cfg *each.Config) { cfg.SendErrors = false }, func(t *testing.T, b *workBench) {
+		for from, want := range map[spool.Sender]bool{
+			{Proof: spool.ProofMember}: true,
+			{Proof: spool.ProofToken, Name: fsm.WorkerName("first-pool", node), Node: node}: true,
+			{Proof: spool.ProofToken, Name: "shop-1", Node: node}:                           false,
+			{Proof: spool.ProofToken, Name: "shop-"}:                                        false,
+			{Proof: spool.ProofNone}:                                                        false,
+		} {
+			if got := (&jobs{role: b.role}).mayReadErrors(from); got != want {
+				t.Errorf("%+v: got %t", from, got)
+			}
 		}
 	})
 }

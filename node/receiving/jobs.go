@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
@@ -224,14 +226,24 @@ func (j *jobs) explain(ctx context.Context, all []spool.Job, ids []spool.Trackin
 }
 
 // mayReadErrors reports whether a sender gets what a command has printed. A member may read that in the admin API of
-// another member anyway. In a network without a key, so may everyone.
+// another member anyway. In a network without a key, so may everyone. Nobody can ask a worker of `work`, so that always
+// tells a member, and the worker of an earlier pool, which applies the same rule to its own sender.
 func (j *jobs) mayReadErrors(from spool.Sender) bool {
 	mayUseAPI := from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable
 	if j.isOnMember && mayUseAPI {
 		return true
 	}
+	if j.role.cache != nil && (from.Proof == spool.ProofMember || isWorker(from)) {
+		return true
+	}
 	serving, err := j.serving()
 	return err == nil && serving.SendsErrors
+}
+
+// isWorker reports whether a sender is a worker of `work`, whose name derives from the id in its certificate.
+func isWorker(from spool.Sender) bool {
+	at := strings.LastIndexByte(from.Name, '-')
+	return at > 0 && from.Node != "" && from.Name == fsm.WorkerName(from.Name[:at], from.Node)
 }
 
 func (j *jobs) serving() (each.Serving, error) {

@@ -120,7 +120,7 @@ func TestReleasedJobsKeepTheirState(t *testing.T) {
 		awaitRuns := (&releasedChain{world: f.world, runLog: runLog}).awaitRuns
 		f.hub.startReady()
 		f.hub.awaitMatch("dead ls --workers", "no such codec", "too-large") // no worker is running
-		worker := f.startWorker("--scratch", "--", "sh", "-c", `echo "$RELAY_NAME" >>"$0"; cp "$1" "$2.out"`, runLog, "{}", "{result}")
+		worker := f.startWorker("--", "sh", "-c", `echo "$RELAY_NAME" >>"$0"; cp "$1" "$2.out"`, runLog, "{}", "{result}")
 		if !strings.Contains(worker.output(), "resuming the directory") {
 			t.Fatal(worker.tail())
 		}

@@ -34,7 +34,7 @@ func TestNothingAccumulatesInAWorker(t *testing.T) {
 	f.hub.startReady()
 	f.invite()
 	const script = `cp "$1" "$1.ppm"; cp "$1" page; cp page "$TMPDIR/copy"; cp copy "$2.out"`
-	worker := f.startWorker("--scratch", "--parallel", "2", "--", "sh", "-c", script, "sh", "{}", "{result}")
+	worker := f.startWorker("--parallel", "2", "--", "sh", "-c", script, "sh", "{}", "{result}")
 	var jobs []string
 	for i := range 40 {
 		dir := fmt.Sprintf("%d/%d", i%4, i)

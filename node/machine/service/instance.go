@@ -84,6 +84,24 @@ func (i Instance) Log(ctx context.Context) string {
 	return log
 }
 
+// User returns the user with whom the instance would start. Unlike Load, it does not reload systemd.
+func (i Instance) User(ctx context.Context) (*userdb.User, error) {
+	name, err := output(ctx, "systemctl", "show", "--value", "--property=User", i.fullName())
+	if err != nil {
+		return nil, err
+	}
+	return userdb.Lookup(cmp.Or(strings.TrimSpace(name), "0"))
+}
+
+// AwaitsMount reports whether --start has found a path on an attached disk or share that is not mounted now.
+func (i Instance) AwaitsMount(path string) bool {
+	dropIn, _ := safepath.ReadFile(i.DropInFile()) // an instance that was made by hand has none
+	var u Unit
+	u.Apply("", string(dropIn))
+	point := parentOf(path, u.mountPoints)
+	return point != "" && !slices.Contains(MountPoints(nil), point)
+}
+
 // Definition is the template of an instance with all drop-ins.
 type Definition struct {
 	User *userdb.User

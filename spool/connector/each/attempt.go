@@ -61,7 +61,6 @@ type Result struct {
 	began         time.Time
 	isTempFailure bool              // see verdictTempFailure
 	isCheck       bool              // the result of Destination.Check, not of an attempt
-	droppedEmpty  bool              // the input and the output were empty, and nothing was published
 	isSystemEntry bool              // the output is in an outbox, which may leave it out
 	timedOut      bool              // an upload has exceeded Config.Timeout
 	isSettling    bool              // the upload has succeeded, and is counted in runner.settling
@@ -76,7 +75,7 @@ type verdict int
 
 const (
 	verdictDone        verdict = iota // the file needs no further attempt
-	verdictRejected                   // exit code 65 or an unsafe name: the file becomes a dead letter at once
+	verdictRejected                   // exit code 65, an unsafe name or errLeftFiles: the file becomes a dead letter at once
 	verdictFailed                     // uses up an attempt
 	verdictTempFailure                // exit code 75: uses up no attempt
 	verdictBlocked                    // uses up no attempt; other files would fail too, so all wait
@@ -86,7 +85,7 @@ const (
 // classify maps the end of a command to a verdict.
 func classify(end commandResult) verdict {
 	switch {
-	case errors.Is(end.err, command.ErrUnsafeName):
+	case errors.Is(end.err, command.ErrUnsafeName), errors.Is(end.err, errLeftFiles):
 		return verdictRejected
 	case !end.ran, end.outputFailed, end.code == exitNotExecutable, end.code == exitNotFound:
 		return verdictBlocked
@@ -174,7 +173,8 @@ func (r *runner) attempt(in *input) Result {
 // explainFailure returns Result.Why for a failed attempt.
 func (r *runner) explainFailure(cause error, lastLine string, log *command.Log) string {
 	why := cause.Error()
-	isExplained := errors.Is(cause, errInvalidResult) || errors.Is(cause, errFillsDisk) // the command may have seen no problem
+	// The command may have seen no problem.
+	isExplained := errors.Is(cause, errInvalidResult) || errors.Is(cause, errFillsDisk) || errors.Is(cause, errLeftFiles)
 	if lastLine != "" && !isExplained {
 		why += ": " + lastLine
 	}
@@ -343,6 +343,7 @@ const (
 	codeNoOutput      = "no-output"
 	codeInvalidResult = "invalid-result"
 	codeFillsDisk     = "fills-disk"
+	codeLeftFiles     = "left-files"
 )
 
 // codeOf returns the Why.Code for a failed command.
@@ -362,6 +363,8 @@ func codeOf(end commandResult) string {
 		return codeInvalidResult
 	case errors.Is(end.err, errFillsDisk):
 		return codeFillsDisk
+	case errors.Is(end.err, errLeftFiles):
+		return codeLeftFiles
 	case end.code < 0:
 		return "signal"
 	}

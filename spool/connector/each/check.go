@@ -18,6 +18,7 @@ func Check(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	cfg = cfg.followInbox()
 	if err := checkInboxAccess(cfg); err != nil {
 		return err
 	}

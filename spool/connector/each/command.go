@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,8 +21,12 @@ import (
 // slowCommandTime is how long a command may run before the runner reports it.
 const slowCommandTime = 15 * time.Minute
 
-// errNoOutput is returned for a command that has succeeded without output, if that counts as a failure.
-var errNoOutput = errors.New("the command exited with 0")
+var (
+	// errNoOutput is returned for a command that has succeeded without output, if that counts as a failure.
+	errNoOutput = errors.New("the command exited with 0")
+	// errLeftFiles is returned for a job without a place for results that has left files beside its input.
+	errLeftFiles = errors.New("the command left files beside its input")
+)
 
 // runFor runs the command for a file and publishes what it writes. The caller must then release the input's slot,
 // and call closeScratch and closeOutput.
@@ -48,6 +49,10 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	if in.isAbandoned() { // a terminated command may exit with 0
 		end.err = cache.ErrAbandoned
 		return verdictFailed, end
+	}
+	deletesLeftovers := r.cfg.Cache != nil && in.output == nil
+	if deletesLeftovers && classify(end) == verdictDone {
+		end.err = in.checkNoLeftovers()
 	}
 	if v := classify(end); v != verdictDone || in.output == nil {
 		return v, end
@@ -127,17 +132,16 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error 
 	if results, hasResults := out.content.(*results); hasResults && !isEmpty {
 		r.store.logPublication(results.plan(), r.reportError)
 	}
-	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty
+	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty && !r.cfg.HasResults
 	switch {
 	case !isEmpty || keepsEmpty:
 		if err := r.publishOutput(in, out); err != nil {
 			return err
 		}
-	case r.cfg.Empty == EmptyFail:
+	case r.cfg.Empty != EmptyDrop && !wasInputEmpty:
 		return fmt.Errorf("%w, but %s (--empty drop allows that)", errNoOutput, r.cfg.withoutOutput())
 	default:
 		res.IsDropped = true
-		res.droppedEmpty = wasInputEmpty && !r.cfg.HasResults
 	}
 	res.describeOutput(out)
 	if res.IsDropped || res.Results > 0 {
@@ -317,116 +321,4 @@ func (s *slots) release(in *input) {
 	if at := slices.Index(s.owners, in); at >= 0 {
 		s.owners[at] = nil
 	}
-}
-
-// The names are short, because programs create sockets in $TMPDIR, and the path of a socket has at most 107 bytes.
-const (
-	// ScratchDir is the directory in [Config.ScratchParent] that holds the scratch directories.
-	ScratchDir = "tmp"
-	// scratchHashDigits is how much of the name of a work directory begins the name of its scratch directory.
-	scratchHashDigits = 4
-)
-
-// scratch is the scratch directory of one attempt. The attempt's goroutine owns it.
-type scratch struct {
-	parent       disk.Dir
-	name         string
-	fullDiskMark int64 // from store.fullDisk, before the command started
-}
-
-func (s *scratch) path() string { return filepath.Join(s.parent.Path(), s.name) }
-
-// openScratchDir opens the parent of all scratch directories.
-func (r *runner) openScratchDir(create bool) (disk.Dir, error) {
-	if r.cfg.ScratchParent == "" {
-		return r.store.each.Sub(ScratchDir, create)
-	}
-	parent, err := r.cfg.seams.open(r.cfg.ScratchParent)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = parent.Close() }() // nothing in it needs to be durable
-	return parent.Sub(ScratchDir, create)
-}
-
-// createScratch gives an attempt an empty directory. The caller must call closeScratch, also after an error. No name is
-// used twice, because a process of an earlier attempt may still write to its $TMPDIR.
-func (r *runner) createScratch(in *input) error {
-	parent, err := r.openScratchDir(true)
-	if err != nil {
-		return err
-	}
-	in.scratch = &scratch{parent: parent, fullDiskMark: r.store.fullDisk.mark()}
-	for isTaken := true; isTaken; {
-		in.scratch.name = workName(in.path)[:scratchHashDigits] + strconv.FormatInt(r.scratches.Add(1), 36)
-		_, err := parent.Stat(in.scratch.name)
-		isTaken = err == nil
-	}
-	dir, err := parent.Sub(in.scratch.name, true)
-	if err != nil {
-		return err
-	}
-	return dir.Close()
-}
-
-// closeScratch deletes the scratch directory of an attempt, if it has one. The command may have moved its input there, so
-// the directory becomes a leftover if an input without another copy is gone before it is done.
-func (r *runner) closeScratch(in *input, isDone bool) {
-	s := in.scratch
-	if s == nil {
-		return
-	}
-	in.scratch = nil
-	defer r.store.fullDisk.beginIfFull(s.parent)()
-	mayHoldInput := !isDone && in.trackingID() == "" && in.checkInput() != nil
-	r.clearScratch(s.parent, s.name, mayHoldInput)
-	_ = s.parent.Close() // nothing in it needs to be durable
-}
-
-// clearScratch deletes a scratch directory, or else moves it to leftovers/. The next start repeats that after an error.
-func (r *runner) clearScratch(parent disk.Dir, name string, mayHoldInput bool) {
-	if !mayHoldInput && removeTree(parent, name) == nil {
-		return
-	}
-	kept, err := r.store.clearEntry(parent, name)
-	switch {
-	case err != nil:
-		r.reportError(fmt.Errorf("cannot delete a scratch directory before the next start: %w", err))
-	case kept != "" && mayHoldInput:
-		r.reportError(errors.New("a command has removed its input, and has not succeeded; its scratch directory was moved to " + kept))
-	case kept != "":
-		r.reportError(errors.New("a command has left files in its scratch directory that this user cannot delete; delete them in " + kept))
-	}
-}
-
-// recoverScratch clears the scratch directories of the previous runner, whether or not this runner uses any.
-func (r *runner) recoverScratch() error {
-	parent, err := r.openScratchDir(false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer func() { _ = parent.Close() }() // nothing in it needs to be durable
-	return disk.Each(parent, func(e disk.Entry) error {
-		mayHoldInput := false
-		err := r.store.eachTry(func(try int, dir *disk.Tree, work disk.Entry) error {
-			if !isWorkName(work.Name) || !strings.HasPrefix(e.Name, work.Name[:scratchHashDigits]) {
-				return nil
-			}
-			if !r.endProcesses(dir, try, work.Name) {
-				return fmt.Errorf("a process of an interrupted attempt is still using %s/%s", dir.Path(), work.Name)
-			}
-			if input, _ := findInput(dir, work.Name); input == "" { // in doubt, the files are kept
-				mayHoldInput = true
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		r.clearScratch(parent, e.Name, mayHoldInput)
-		return nil
-	})
 }

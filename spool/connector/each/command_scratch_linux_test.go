@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
+	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -40,6 +41,36 @@ func TestParallelAttemptsHaveTheirOwnScratchDirectories(t *testing.T) {
 	w.wantNoScratch()
 }
 
+// Chromium's socket has a path of 45 bytes below $TMPDIR, and the limit is 107.
+func TestTemporaryDirectoryHasAShortPath(t *testing.T) {
+	t.Parallel()
+	w := newScratchFixture(t, `: >"$TMPDIR/file"; test "$(find "$TMPDIR" -type f)" = "$TMPDIR/file" && test -e file && printf %s "$TMPDIR" >"$2"`)
+	w.cfg.ScratchParent = w.beside(strings.Repeat("d", 120))
+	mustSucceed(t, os.Mkdir(w.cfg.ScratchParent, 0o700))
+	w.put("a")
+	w.runUntil("a done")
+	temp := strings.TrimPrefix(tree(t, w.out)[0], "a=")
+	if _, err := os.Lstat(filepath.Dir(temp)); len(temp) > 40 || err == nil {
+		t.Errorf("$TMPDIR was %s; its link after the attempt: %v", temp, err)
+	}
+}
+
+func TestJobWithoutAPlaceForResultsFailsIfItLeavesFiles(t *testing.T) {
+	t.Parallel()
+	w := newPathFixture(t, `case $RELAY_NAME in packed) mv "$1" "$1.gz";; copied) cp "$1" "$1.bak";; *) : >temporary; mkdir "$1.d";; esac`)
+	w.cfg.Scratch = true
+	w.cfg.Cache = cache.New(cache.Config{})
+	w.put("packed", "copied", "imported")
+	w.runUntil("packed set-aside", "copied set-aside", "imported done")
+	for _, d := range w.dead() {
+		if d.Code != codeLeftFiles || !strings.Contains(d.Reason, d.Name+".") {
+			t.Errorf("got %+v", d)
+		}
+	}
+	mustSucceed(t, DeadLetters{Inbox: w.in}.Retry(t.Context(), func(Dead) bool { return true }))
+	wantFiles(t, "inputs", tree(t, w.in), "copied=copied", "packed=packed")
+}
+
 func TestRetryGetsAnEmptyScratchDirectory(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, `test -z "$(ls -A)" || exit 65; mkdir sub; : >sub/page; chmod 500 sub; test $RELAY_ATTEMPT = 2`)
@@ -50,7 +81,7 @@ func TestRetryGetsAnEmptyScratchDirectory(t *testing.T) {
 	wantFiles(t, "leftovers", w.leftovers())
 }
 
-func TestCommandsShareTheCurrentDirectoryByDefault(t *testing.T) {
+func TestCommandsShareTheCurrentDirectoryWithoutScratch(t *testing.T) {
 	w := newFixture(t, `test -e here && test "$TMPDIR" = unchanged`)
 	t.Chdir(w.out)
 	nodetest.MustWrite(t, "here", "")
@@ -93,7 +124,9 @@ func TestScratchDirectoryThatMayHoldTheInputIsKept(t *testing.T) {
 	w := newScratchFixture(t, `mv "$1" moved; exit 1`)
 	w.put("a")
 	w.runUntil("a gone")
-	wantFiles(t, "leftovers", w.leftovers(), workName("a")[:scratchHashDigits]+"1/moved=a")
+	if got := w.leftovers(); len(got) != 1 || !strings.HasSuffix(got[0], "/moved=a") {
+		t.Errorf("leftovers: %q", got)
+	}
 
 	killed := newScratchFixture(t, "")
 	mustSucceed(t, os.MkdirAll(killed.inJournal(tryDir, "1", workName("b")), 0o750))

@@ -31,9 +31,11 @@ const (
 type Config struct {
 	// Inbox is the directory whose files are processed.
 	Inbox string
-	// Subdirectories also processes files in subdirectories of the inbox. An inbox with a directory for
-	// each sender implies it.
+	// Subdirectories also processes files in subdirectories of the inbox. An inbox with subdirectories, or with a
+	// directory for each sender, implies it.
 	Subdirectories bool
+	// SkipsSubdirectories and IgnoresOrder keep the options of the inbox from implying Subdirectories and Ordered.
+	SkipsSubdirectories, IgnoresOrder bool
 	// Out is the directory in which outputs are published, usually an outbox. It may be empty.
 	Out string
 	// HasResults gives each attempt an empty directory, whose files are its output. Otherwise the output is the
@@ -42,12 +44,12 @@ type Config struct {
 	// OutSelection, if set, is the rule by which the outbox sends files. An output that it would not send then fails the
 	// attempt. It is for an outbox that no operator can tidy.
 	OutSelection *intake.Selection
-	// Empty says what a success without output means. The default is EmptyFail with HasResults, and otherwise EmptyDrop.
+	// Empty says what a success without output means, unless the input is empty too. The default is EmptyFail.
 	Empty EmptyRule
 	// Share says that Out is on a network or FUSE file system. All files then wait while that is not mounted. The runner
 	// creates a missing Out on the share, and waits for a missing Inbox.
 	Share bool
-	// KeepEmpty publishes an empty output if the input was empty too. No other empty output is published.
+	// KeepEmpty publishes an empty standard output if the input was empty too. No other empty stream is published.
 	KeepEmpty bool
 	// KeepTime gives each output the modification time of its input.
 	KeepTime bool
@@ -62,7 +64,7 @@ type Config struct {
 	// To is the alternative to Command. It receives each file.
 	To remote.Destination
 	// Ordered starts a file only after the earlier files with its ordering key are done. The inbox
-	// must be numbered. $RELAY_NAME and the output have the name without its number.
+	// must be numbered, and such an inbox implies it. $RELAY_NAME and the output have the name without its number.
 	Ordered bool
 	// Key is a regular expression that is matched against a name without its number. The ordering key
 	// is its first group, or the whole match. Files that do not match share one key, as do all files
@@ -106,8 +108,8 @@ type Config struct {
 	// RunCommand replaces the process of each attempt. It is nil, except in simulated time.
 	RunCommand func(kill context.Context, a command.Attempt) command.Exit
 
-	senderDirectories bool // the inbox has a directory for each sender; set by resolve
-	seams             seams
+	options inboxOptions // set by followInbox
+	seams   seams
 }
 
 // EmptyRule says what happens to a file whose command has succeeded without output.
@@ -141,15 +143,16 @@ type opener = func(path string) (disk.Dir, error)
 
 // seams holds the dependencies and timings that tests replace.
 type seams struct {
-	open          opener                        // nil: mount.View.Open
-	backoff       func(waits int) time.Duration // nil: backoffFor
-	second        time.Duration                 // the unit of pauses and settle times; 0: one second
-	exitTimeout   time.Duration                 // 0: exitTimeout
-	outputTimeout time.Duration                 // 0: exitTimeout; a short one fails a command on a busy machine
-	checkInterval time.Duration                 // 0: checkInterval
-	lookahead     int                           // 0: lookaheadFiles
-	maxResults    int                           // 0: MaxResults
-	bounds        intake.Bounds                 // zero: intake.DefaultBounds
+	open          opener                            // nil: mount.View.Open
+	mountPoint    func(path string) (string, error) // nil: hostMountPoint
+	backoff       func(waits int) time.Duration     // nil: backoffFor
+	second        time.Duration                     // the unit of pauses and settle times; 0: one second
+	exitTimeout   time.Duration                     // 0: exitTimeout
+	outputTimeout time.Duration                     // 0: exitTimeout; a short one fails a command on a busy machine
+	checkInterval time.Duration                     // 0: checkInterval
+	lookahead     int                               // 0: lookaheadFiles
+	maxResults    int                               // 0: MaxResults
+	bounds        intake.Bounds                     // zero: intake.DefaultBounds
 }
 
 // scaled converts a pause to the seams' unit.
@@ -164,10 +167,16 @@ func (c Config) Warnings() []error {
 	if len(c.Command) == 0 {
 		return nil
 	}
-	if c.Scratch {
-		return append(c.line().Warnings(), c.line().RelativeArguments()...)
-	}
 	return c.line().Warnings()
+}
+
+// RelativeArguments returns the paths that the command would miss in its scratch directory, and the corrected command.
+// hasOutput says that Out is set, or will be.
+func (c Config) RelativeArguments(hasOutput bool) (paths, corrected []string) {
+	if !c.Scratch {
+		return nil, c.Command
+	}
+	return c.line().RelativeArguments(hasOutput)
 }
 
 // HasStrayResult reports whether the command seems to use {result} without HasResults.
@@ -194,6 +203,7 @@ func (c Config) logStreams() string {
 
 // Validate reports all configuration errors at once, one per line.
 func (c Config) Validate() error {
+	c = c.followInbox()
 	var found []error
 	problem := func(format string, args ...any) { found = append(found, fmt.Errorf(format, args...)) }
 	if c.Inbox == "" {
@@ -204,9 +214,6 @@ func (c Config) Validate() error {
 		problem(`no command: put it after --, as in: each INBOX -- import-order "{}"`)
 	}
 	found = append(found, c.line().Validate())
-	if c.Scratch && c.To != nil {
-		problem("--scratch has no effect with --to")
-	}
 	if c.Ordered && runtime.GOOS == "windows" {
 		problem("--ordered is not supported on Windows: process the files without it, or collect them on a Linux node")
 	}
@@ -250,9 +257,6 @@ func (c Config) validateOutput() error {
 	if c.KeepTime && c.Out == "" {
 		problem("--keep-time has no effect without --out or --results")
 	}
-	if c.KeepEmpty && (c.Out == "" || c.HasResults) {
-		problem("--keep-empty has no effect without --out")
-	}
 	switch {
 	case c.Empty == "":
 	case c.Empty != EmptyFail && c.Empty != EmptyDrop:
@@ -263,7 +267,7 @@ func (c Config) validateOutput() error {
 	return errors.Join(found...)
 }
 
-// resolve validates the configuration and returns it with absolute paths and defaults.
+// resolve validates the configuration and returns it with absolute paths and defaults. It does not apply followInbox.
 func (c Config) resolve() (Config, error) {
 	err := c.Validate()
 	if err != nil {
@@ -274,7 +278,7 @@ func (c Config) resolve() (Config, error) {
 			return c, err
 		}
 	}
-	if c.Scratch {
+	if c.Scratch && c.To == nil {
 		c.Command, err = c.line().WithAbsoluteProgram()
 		if err != nil {
 			return c, err
@@ -284,10 +288,6 @@ func (c Config) resolve() (Config, error) {
 	if err != nil {
 		return c, err
 	}
-	c.senderDirectories = hasSenderDirectories(c.Inbox)
-	if c.senderDirectories && !c.Ordered {
-		c.Subdirectories = true
-	}
 	if c.Out != "" {
 		c.Out, err = filepath.Abs(c.Out)
 		if err != nil {
@@ -296,12 +296,9 @@ func (c Config) resolve() (Config, error) {
 		if c.Out == c.Inbox {
 			return c, fmt.Errorf("%s cannot be both the inbox and the outbox: the command would process its own output", c.Out)
 		}
-		if below, err := filepath.Rel(c.Inbox, c.Out); c.Subdirectories && err == nil && filepath.IsLocal(below) {
+		if c.followInbox().Subdirectories && c.isOutInInbox() {
 			return c, fmt.Errorf("outbox %s is inside the inbox: the command would process its own output", c.Out)
 		}
-	}
-	if c.Empty == "" && c.HasResults {
-		c.Empty = EmptyFail
 	}
 	if c.seams.maxResults == 0 {
 		c.seams.maxResults = MaxResults
@@ -317,6 +314,9 @@ func (c Config) resolve() (Config, error) {
 	}
 	if c.Share {
 		c.seams.open = share{c.Out, c.seams.open}.openAny
+	}
+	if c.seams.mountPoint == nil {
+		c.seams.mountPoint = hostMountPoint
 	}
 	if c.seams.backoff == nil {
 		c.seams.backoff = backoffFor

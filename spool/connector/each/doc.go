@@ -33,12 +33,13 @@
 //
 // run.go has the main loop, next.go sorts the unread files and chooses the next input, and attempt.go runs one attempt.
 // command.go runs the attempt's command and keeps parallel commands apart. The package command starts and kills the
-// processes, and workdir.go manages their directory. checksum.go detects a command that changes its input, and shortage.go
+// processes, and workdir.go and scratch.go manage their directories. options.go follows the inbox's options.
+// checksum.go detects a command that changes its input, and shortage.go
 // decides whether an attempt has filled a disk.
 //
 // output.go publishes an output and defines a stream, and results.go defines a directory of results. statement.go describes
 // the run to the results' inbox. outputlog.go records results for a trace, and unsent.go reports results that an outbox
-// leaves out. share.go keeps the outputs off the bare mount point of a share.
+// leaves out. share.go and outmount.go keep the outputs off the bare mount point of a share or a disk.
 //
 // backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs and the outputs after a
 // crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run, and blocked.go reports the
@@ -64,6 +65,7 @@
 //	  id                          "bucket-relay each 2 <uuid>\n": the format version and the ID
 //	  lock                        locked by the process that runs commands here
 //	  out                         the outbox of that process, if it has one
+//	  out-mount                   that directory without links, a NUL byte, and the mount point at which it was last found
 //	  status                      its [Blocker]: a line each for the reason, the remedy and the cause, padded with newlines;
 //	                              the last byte is a tab if no tracked file lacks its note
 //	  ordered                     exists if that process is ordered: a line with the version and [Config.BySender], then [Config.Key]
@@ -90,7 +92,7 @@
 //	  sent/log                    the [Progress] of unfinished deliveries: a line of JSON with a version for each change
 //	  notes/<tracking id>         the state of a tracked file; see below
 //	  notes/<hash>                an input with this path had a tag that could not be read; it is pending
-//	  tmp/<hhhh><number>/         a scratch directory; <hhhh> is the start of its input's <hash>
+//	  tmp/<hhhh><random>/         a scratch directory; <hhhh> is the start of its input's <hash>
 //	  leftovers/<time>/           files that a command left beside its input
 //	  leftovers/<time>.txt        names a directory <time>.kept
 //

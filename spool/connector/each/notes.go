@@ -159,6 +159,8 @@ func failureClass(code string) string {
 		return "no output"
 	case codeInvalidResult:
 		return "invalid result"
+	case codeLeftFiles:
+		return "left files beside its input"
 	case codeFillsDisk:
 		return "filled the disk"
 	case codeResultFailed:

@@ -47,7 +47,7 @@ type orderedInbox struct {
 // checkNumbered returns an error unless the inbox has the flag file of a numbered inbox.
 func checkNumbered(root *disk.Tree) error {
 	_, err := root.Stat(relayDir + "/" + spool.NumberedFlag)
-	if errors.Is(err, fs.ErrNotExist) && hasSenderDirectories(root.Path()) {
+	if errors.Is(err, fs.ErrNotExist) && hasFlagFile(root.Path(), spool.BySenderFlag) {
 		return fmt.Errorf("--ordered needs a numbered inbox, and %s has a directory for each sender: replace `by_sender: true` with `numbered: true` on its collector; "+
 			"--by-sender and $RELAY_SENDER still tell the senders apart", root.Path())
 	}

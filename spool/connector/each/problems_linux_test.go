@@ -35,6 +35,7 @@ func TestSkippedSubdirectoriesNameTheFlag(t *testing.T) {
 	t.Parallel()
 	for _, acceptsPaths := range []bool{true, false} {
 		w := newFixture(t, "cat")
+		w.cfg.SkipsSubdirectories = true
 		w.cfg.seams.checkInterval = time.Millisecond
 		mustSucceed(t, os.Mkdir(filepath.Join(w.in, relayDir), 0o755), os.Mkdir(filepath.Join(w.in, "2026"), 0o755))
 		if acceptsPaths {

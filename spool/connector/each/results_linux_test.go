@@ -131,8 +131,8 @@ func TestSuccessWithoutOutput(t *testing.T) {
 	}{
 		{true, "", false},
 		{true, EmptyDrop, true},
-		{false, "", true},
-		{false, EmptyFail, false},
+		{false, "", false},
+		{false, EmptyDrop, true},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			w := newFixture(t, `test -z "$RELAY_RESULTS" || mkdir "$RELAY_RESULTS/directory"`)

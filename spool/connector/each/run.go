@@ -48,7 +48,6 @@ type runner struct {
 	unsent    *unsentWatch
 	attempts  *attemptReporter
 	slots     slots
-	scratches atomic.Int64 // counts the scratch directories
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered
@@ -115,7 +114,7 @@ func Run(ctx, kill context.Context, cfg Config) error {
 	}
 	if isMissing || errors.Is(err, spool.ErrInUse) { // recovery may have to move a file that another program holds
 		unopened := &runner{cfg: cfg, ctx: ctx, kill: kill, processes: procs}
-		if r = unopened.reopen(err); r == nil {
+		if r = unopened.reopen(cfg, err); r == nil {
 			return nil
 		}
 		err = nil
@@ -140,14 +139,14 @@ func Run(ctx, kill context.Context, cfg Config) error {
 		if err := r.close(); err != nil || replaced == nil {
 			return err
 		}
-		if r = r.reopen(replaced); r == nil {
+		if r = r.reopen(cfg, replaced); r == nil {
 			return nil
 		}
 	}
 }
 
-// errStopped is returned by open when its context ends during the wait for a share.
-var errStopped = errors.New("stopped while waiting for the share")
+// errStopped is returned by open when its context ends during the wait for a share or a disk.
+var errStopped = errors.New("stopped while waiting for a mount")
 
 // open locks the inbox and recovers from a crash.
 func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *runner, err error) {
@@ -156,6 +155,10 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 		return nil, err
 	}
 	s.cache = cfg.Cache
+	cfg = cfg.followInbox()
+	if cfg.guardsMount() {
+		cfg.seams.open = (&outMount{out: cfg.Out, journal: s.each, seams: cfg.seams}).openAny
+	}
 	r := &runner{
 		cfg:       cfg,
 		ctx:       ctx,
@@ -177,6 +180,9 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 		r.check = neverChecked
 	}
 	r.forgetEnd()
+	if warning := cfg.orderWarning(); warning != "" {
+		r.reportError(errors.New(warning))
+	}
 	if err := r.loadJournal(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
@@ -221,10 +227,8 @@ func (r *runner) loadJournal() (err error) {
 			return err
 		}
 	}
-	if r.cfg.Share { // recovery needs the outputs that are staged there
-		if isUsable := r.retryUntilDone(func() error { return checkShare(r.cfg) }); !isUsable {
-			return errStopped
-		}
+	if isUsable := r.retryUntilDone(r.cfg.checkOutIsMounted); !isUsable { // recovery needs the outputs that are staged there
+		return errStopped
 	}
 	if err := r.recover(); err != nil {
 		return err
@@ -244,10 +248,10 @@ func (r *runner) signalMoved() {
 }
 
 // reopen opens the directory at the inbox path as soon as it exists. It returns nil if ctx ends first.
-func (r *runner) reopen(why error) *runner {
+func (r *runner) reopen(cfg Config, why error) *runner {
 	var pauses retry.Backoff
 	for r.ctx.Err() == nil {
-		next, err := open(r.ctx, r.kill, r.cfg, r.processes)
+		next, err := open(r.ctx, r.kill, cfg, r.processes)
 		if err == nil {
 			return next
 		}
@@ -278,12 +282,15 @@ func (r *runner) followOutputs() (stop func()) {
 	}
 }
 
-// loop starts commands until ctx ends or the inbox is replaced. In the second case it returns the
-// error that describes the replacement.
+// loop starts commands until ctx ends, or until the inbox is replaced or gets other options. In those cases it returns
+// the error that describes the change.
 func (r *runner) loop() error {
 	tick := time.NewTicker(r.cfg.seams.checkInterval)
 	defer tick.Stop()
 	for {
+		if r.cfg.haveOptionsChanged() {
+			return errOptionsChanged
+		}
 		r.startAttempts()
 		select {
 		case <-r.ctx.Done():
@@ -345,9 +352,6 @@ func (r *runner) record(res Result) {
 	}
 	res.IsRepeat = r.failed.isRepeat(res)
 	r.cfg.Report(res)
-	if res.droppedEmpty {
-		r.reportOnce(fmt.Sprintf("%q is empty and so is its output, so nothing was published; use --keep-empty to pass such files on", res.Name), "empty")
-	}
 	if res.isSystemEntry {
 		r.reportOnce(fmt.Sprintf("the output %q may stay in %s: %s; %s", res.PublishedAs, r.cfg.Out, leftOutReason, leftOutRemedy), leftOutReason)
 	}
@@ -429,7 +433,7 @@ func (r *runner) checkInbox() error {
 		}
 		r.reportOnce(fmt.Sprintf("skipping files: %s (example file: %q); %s", why.Text, n.Sample, why.Remedy), why.Text)
 	}
-	if hidden := st.LeftOut[intake.Hidden]; hidden.N > 0 && acceptsTree(r.cfg.Inbox) {
+	if hidden := st.LeftOut[intake.Hidden]; hidden.N > 0 && hasFlagFile(r.cfg.Inbox, spool.TreeFlag) {
 		r.reportOnce(fmt.Sprintf("skipping hidden files and directories, which the inbox accepts because of its option `tree` (example: %q); "+
 			"they stay in the inbox, so move them yourself, or leave them out at the sender with `exclude`", hidden.Sample), intake.Hidden.Text)
 	}

@@ -87,26 +87,29 @@ func TestOutputIsPublishedUnderTheInputName(t *testing.T) {
 func TestEmptyOutputIsNotPublished(t *testing.T) {
 	w := newFixture(t, `true`)
 	w.cfg.Out = w.out
+	w.cfg.Empty = EmptyDrop
 	w.put("a")
 	w.runUntil("a done")
 	wantFiles(t, "outbox", files(t, w.out))
 	wantFiles(t, "journal", w.journalFiles())
 }
 
-func TestKeepEmptyPassesOnlyEmptyInputs(t *testing.T) {
-	for keep, want := range map[bool][]string{false: nil, true: {"a.done="}} {
-		w := newFixture(t, `: > "$1"`) // the size before the command counts
-		w.cfg.Command = append(w.cfg.Command, "sh", "{}")
-		w.cfg.Out, w.cfg.KeepEmpty = w.out, keep
+func TestOnlyAnEmptyInputMayGiveAnEmptyOutput(t *testing.T) {
+	for _, c := range []struct {
+		keepsEmpty, hasResults bool
+		want                   []string
+	}{{false, false, nil}, {true, false, []string{"a.done="}}, {true, true, nil}} {
+		w := newPathFixture(t, `rm "$1"; : > "$1"`) // the size before the command counts
+		w.cfg.Out = w.out
+		w.cfg.KeepEmpty = c.keepsEmpty
+		w.cfg.HasResults = c.hasResults
+		w.cfg.Tries = 1
 		w.put("a", "a.done")
 		if err := os.Truncate(filepath.Join(w.in, "a.done"), 0); err != nil {
 			t.Fatal(err)
 		}
-		w.runUntilEmpty()
-		wantFiles(t, "outbox", files(t, w.out), want...)
-		if strings.Contains(w.errorLog(), `"a.done" is empty and so is its output`) == keep {
-			t.Errorf("with KeepEmpty %t, the log is %q", keep, w.errorLog())
-		}
+		w.runUntil("a set-aside", "a.done done")
+		wantFiles(t, "outbox", files(t, w.out), c.want...)
 	}
 }
 

@@ -45,7 +45,7 @@ func (r *runner) attemptBlocker(end commandResult) connector.Blocker {
 	case end.startFailed:
 		return connector.Blocker{Condition: spool.Stuck("", "cannot start the command: "+end.err.Error(), message.BySystem(
 			"install the program and make it executable for the user of `each`",
-			`install the program; start a script other than a batch file with its interpreter, as in: powershell -File import.ps1 "{}"`))}
+			`install the program; start a script other than a batch file with its interpreter, as in: powershell -File D:\Tools\import.ps1 "{}"`))}
 	}
 	return connector.BlockerOf(end.err)
 }

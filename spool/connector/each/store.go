@@ -26,6 +26,7 @@ const (
 	journalDir   = "each"
 	idFile       = "id"
 	outFile      = "out"
+	outMountFile = "out-mount"
 	statusFile   = "status"
 	orderedFile  = "ordered"
 	blockedFile  = "blocked"

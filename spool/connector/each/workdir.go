@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"strings"
@@ -122,6 +123,22 @@ func (in *input) checkInput() error {
 		return fs.ErrNotExist
 	}
 	return err
+}
+
+// checkNoLeftovers returns errLeftFiles if the work directory has a file other than the input. Such a file may be all that
+// the command has made of its input, as with gzip.
+func (in *input) checkNoLeftovers() error {
+	work := workName(in.path)
+	if st, err := in.dir.Stat(work); err == nil {
+		makeWritable(filepath.Join(in.dir.Path(), work), st.Mode)
+	}
+	leftover, _ := findFile(in.dir, work, "", func(path string, _ fs.FileMode) bool { return path != in.path }) // it may have removed the directory
+	if leftover == "" {
+		return nil
+	}
+	in.wasReplaced = in.original != nil && in.checkInput() != nil // restore then recreates it, even if no sender retains it
+	return fmt.Errorf("%w, such as %q, and the worker would delete them; make it write to an absolute path, or to $TMPDIR if they are temporary, "+
+		"or use {result} and an invitation with --send", errLeftFiles, leftover)
 }
 
 // removeInput removes the input if it still exists. The next Sync of in.dir makes that durable.

@@ -58,7 +58,7 @@ func (l Line) checkOnWindows() error {
 		return nil
 	}
 	if at := slices.IndexFunc(command[:last], isPowerShell); at >= 0 && !l.runsScriptFile(command[at+1:]) {
-		return errors.New(`PowerShell would run a file name as code: pass it to a script, as in: powershell -NoProfile -File import.ps1 "{}"`)
+		return errors.New(`PowerShell would run a file name as code: pass it to a script, as in: powershell -NoProfile -File D:\Tools\import.ps1 "{}"`)
 	}
 	words := command
 	if isCmd(command[0]) {

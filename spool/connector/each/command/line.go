@@ -112,33 +112,26 @@ func resultPlaceholderIn(word string) string {
 	return ""
 }
 
-// HasStrayResult reports whether a word is a plain path with {result} or {result-dir}, although that is no placeholder.
+// HasStrayResult reports whether a word is a path with {result} or {result-dir}, although that is no placeholder.
 func (l Line) HasStrayResult() bool {
 	return !l.HasResults && slices.ContainsFunc(l.Words, func(word string) bool {
 		placeholder := resultPlaceholderIn(word)
+		if placeholder == "" {
+			return false
+		}
 		before, after, _ := strings.Cut(word, placeholder)
-		return placeholder != "" && strings.Trim(before+after, safeArgChars) == ""
+		isPlainPath := strings.Trim(before+after, safeArgChars) == ""
+		isPathWithSpaces := before == "" && !strings.Contains(after, "|") // "{result} | tostring" is a filter of jq
+		return isPlainPath || isPathWithSpaces
 	})
 }
 
-// mayHaveStrayResult also finds a word such as "{result} - 720p.mp4". That may as well be a filter of jq.
-func (l Line) mayHaveStrayResult() bool {
-	beginsWithResult := func(word string) bool {
-		return strings.HasPrefix(word, resultPlaceholder) || strings.HasPrefix(word, dirPlaceholder)
-	}
-	return l.HasStrayResult() || (!l.HasResults && slices.ContainsFunc(l.Words, beginsWithResult))
-}
-
 // Warnings returns the likely mistakes in a valid line.
-func (l Line) Warnings() (found []error) {
-	if l.mayHaveStrayResult() {
-		found = append(found, errors.New(resultPlaceholder+" is plain text without --results, so no file that the command writes there is published; "+
-			"to publish such files, add --results DIRECTORY"))
-	}
+func (l Line) Warnings() []error {
 	if err := l.CheckLineEndings(); err != nil && isShell(l.Words[0]) { // a shell runs such a script, with wrong arguments
-		found = append(found, err)
+		return []error{err}
 	}
-	return found
+	return nil
 }
 
 // expand replaces the placeholders in a word. It makes one pass, because a file's name may itself contain one.
@@ -178,25 +171,6 @@ func (l Line) WithAbsoluteProgram() ([]string, error) {
 	}
 	program, err := filepath.Abs(l.Words[0])
 	return append([]string{program}, l.Words[1:]...), err
-}
-
-// RelativeArguments returns a warning for each argument that names a file in the current directory, also as the value in
-// --option=value. A command in a scratch directory would miss that file.
-func (l Line) RelativeArguments() (found []error) {
-	for _, word := range l.Words[1:] {
-		if _, value, hasValue := strings.Cut(word, "="); hasValue && strings.HasPrefix(word, "-") {
-			word = value
-		}
-		if filepath.IsAbs(word) || filepath.Clean(word) == "." {
-			continue
-		}
-		path, absErr := filepath.Abs(word)
-		if _, err := os.Lstat(word); err == nil && absErr == nil {
-			found = append(found, fmt.Errorf("with --scratch, the command runs in an empty directory and will not find %q; "+
-				"if that argument is a path, write %s", word, message.ShellWord(path)))
-		}
-	}
-	return found
 }
 
 // programHeadBytes is how much of a program Linux reads to find its interpreter.

@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -62,21 +63,17 @@ func TestResultFollowsTheRulesOfWindows(t *testing.T) {
 }
 
 func TestLikelyMistakesWithTheResultAreNamed(t *testing.T) {
-	forgotten := Line{Words: []string{"pdfseparate", "{}", "{result}-%d.pdf"}}
-	if found := forgotten.Warnings(); len(found) != 1 || !strings.Contains(found[0].Error(), "add --results") {
-		t.Errorf("without --results, the warnings are %v", found)
-	}
-	for _, word := range []string{"{result-dir}", "{result} - 720p.mp4"} {
-		if (Line{Words: []string{"program", word}}).Warnings() == nil {
-			t.Errorf("without --results, %s has no warning", word)
+	for _, word := range []string{"{result}-%d.pdf", "{result-dir}", "{result} - 720p.mp4"} {
+		if !(Line{Words: []string{"program", word}}).HasStrayResult() {
+			t.Errorf("without --results, %s is accepted", word)
 		}
 	}
 	if (Line{Words: []string{"jq", "{result} | tostring"}}).HasStrayResult() {
 		t.Error("work --stdout would reject a valid filter")
 	}
 	code := Line{Words: []string{"python3", "-c", "print(f'{result}')"}}
-	if found := code.Warnings(); found != nil {
-		t.Errorf("a program's own braces have the warnings %v", found)
+	if code.HasStrayResult() {
+		t.Error("a program's own braces are rejected")
 	}
 	misspelled := Line{Words: []string{"cp", "{}", "{results}.txt"}, HasResults: true}
 	if err := misspelled.Validate(); err == nil || !strings.Contains(err.Error(), "write {result}") {
@@ -116,9 +113,31 @@ func TestArgumentsThatNameFilesInTheCurrentDirectoryAreNamed(t *testing.T) {
 	if err := os.WriteFile("convert", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for word, warnings := range map[string]int{"convert": 1, "./convert": 1, "--script=convert": 1, "missing": 0, ".": 0, "": 0, "{}": 0, dir: 0} {
-		if found := (Line{Words: []string{"convert", word}}).RelativeArguments(); len(found) != warnings {
-			t.Errorf("%q: got %v", word, found)
+	if err := os.Mkdir("out", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for args, want := range map[string]string{
+		"convert {}":       "DIR/convert {}",
+		"./convert":        "DIR/convert",
+		"--script=convert": "--script=DIR/convert",
+		"-d @convert":      "-d @DIR/convert",
+		"of=out/new":       "of=DIR/out/new",
+		"{} out/":          "{} DIR/out/",
+		"{} .":             "{} DIR",
+		"{} ./new":         "{} DIR/new",
+		". {}":             "",
+		"missing s/a/b/":   "",
+		"convert/new":      "",
+		dir:                "",
+	} {
+		line := Line{Words: strings.Fields("convert " + args)}
+		paths, corrected := line.RelativeArguments(false)
+		got := strings.ReplaceAll(filepath.ToSlash(strings.Join(corrected[1:], " ")), filepath.ToSlash(dir), "DIR")
+		if (len(paths) == 0) != (want == "") || (want != "" && got != want) {
+			t.Errorf("%s: got %q and %q, want %q", args, paths, got, want)
 		}
+	}
+	if paths, _ := (Line{Words: []string{"tar", "czf", "{result}", "."}, HasResults: true}).RelativeArguments(true); paths != nil {
+		t.Errorf("a command that packs its scratch directory is rejected for %q", paths)
 	}
 }

@@ -20,8 +20,8 @@ const (
 	resultExample = `sh -c 'gzip -c "$1" > "$2"' sh "{}" "{result}.gz"`
 )
 
-// scratchVariables lists the variables that name a scratch directory.
-var scratchVariables = []string{"TMPDIR", "PWD"}
+// tempVariables lists the variables that name the directory for temporary files.
+var tempVariables = []string{"TMPDIR"}
 
 // checkSystem accepts every line.
 func (Line) checkSystem() error { return nil }

@@ -25,8 +25,8 @@ const (
 )
 
 var (
-	// scratchVariables lists the variables that name a scratch directory.
-	scratchVariables = []string{"TMPDIR", "TMP", "TEMP"}
+	// tempVariables lists the variables that name the directory for temporary files.
+	tempVariables = []string{"TMPDIR", "TMP", "TEMP"}
 	// jobs maps the Group.Variable of each attempt to the handle of its job object.
 	jobs          sync.Map
 	resumeProcess = windows.NewLazySystemDLL("ntdll.dll").NewProc("NtResumeProcess") // os/exec closes the handle that ResumeThread needs

@@ -29,7 +29,8 @@ type Attempt struct {
 	Group Group
 	// Env has the variables, as NAME=value, that the command gets in addition to this process's variables.
 	Env []string
-	// Scratch, if set, is the command's current directory and its directory for temporary files.
+	// Scratch, if set, is the command's current directory and its directory for temporary files. Its name comes from
+	// [NewScratchName].
 	Scratch string
 	// Stdout and Stderr receive the command's output. After an error, the command's next write fails.
 	Stdout, Stderr io.Writer
@@ -74,6 +75,9 @@ func (p *Processes) Run(ctx context.Context, a Attempt) Exit {
 		limited, cancel = context.WithTimeout(ctx, a.Timeout)
 		defer cancel()
 	}
+	if a.Scratch != "" {
+		defer RemoveShortPath(a.Scratch)
+	}
 	cmd, opened, err := a.command(limited)
 	defer func() {
 		for _, f := range opened {
@@ -112,8 +116,10 @@ func (a Attempt) command(ctx context.Context) (cmd *exec.Cmd, opened []*os.File,
 	cmd.Env = append(append(os.Environ(), a.Env...), a.Group.Variable)
 	if a.Scratch != "" {
 		cmd.Dir = a.Scratch
-		for _, name := range scratchVariables {
-			cmd.Env = append(cmd.Env, name+"="+a.Scratch)
+		cmd.Env = append(cmd.Env, "PWD="+a.Scratch)
+		shortPath := addShortPath(a.Scratch)
+		for _, name := range tempVariables {
+			cmd.Env = append(cmd.Env, name+"="+shortPath)
 		}
 	}
 	if err := prepare(cmd, a.Line, a.Paths); err != nil {

@@ -42,8 +42,8 @@ input. No shell runs the command. Its environment has these variables:
   RELAY_RESULTS             with --results, the directory for the results
   RELAY_SLOT                from 1 to --parallel; no other running command has it
 
-The command has no terminal. All commands share the current directory and
-$TMPDIR, so give --scratch to a script that keeps files there.
+The command has no terminal. Each attempt gets an empty directory as its current
+directory and $TMPDIR, which is deleted afterwards, so use absolute paths.
 
 The command's exit code decides what happens to the file:
   0         Success. The file is removed.
@@ -55,13 +55,13 @@ The command's exit code decides what happens to the file:
 With --results, every file that a successful command has written at {result} or
 in $RELAY_RESULTS is published. {result} ends in the input's name without its
 extension, and {result-dir} is its directory. With --out, the standard output is
-published under the input's name. An output is published once and whole, and
-replaces nothing. After a crash, the command can run again for a file, so it
-should be safe to repeat.
+published under the input's name. An output is published once and whole. A
+success without output is a failure, unless the input is empty. After a crash,
+the command can run again for a file, so it should be safe to repeat.
 
-With --ordered, a file starts only after the earlier files are done. The inbox
-needs the option numbered. With --by-sender and --key, a file waits only for
-earlier files with the same sender and the same key.
+In an inbox with the option numbered, a file starts only after the earlier files
+are done. With --by-sender and --key, a file waits only for earlier files with
+the same sender and the same key.
 
 ` + eachToHelp + `
 
@@ -84,9 +84,9 @@ func NewEach() *cobra.Command {
   sudo bucket-relay each /srv/B --stop
   sudo -u bucket-relay bucket-relay each /srv/B --out /srv/out -- tr a-z A-Z
   sudo -u bucket-relay bucket-relay each /srv/B --results /srv/out --parallel 4 --timeout 10m -- sh -c 'gzip > "$RELAY_RESULTS/$RELAY_NAME.gz"'
-  sudo -u bucket-relay bucket-relay each /srv/B --ordered --key '^order-(\d+)' --parallel 8 -- cat
-  sudo -u bucket-relay bucket-relay each /srv/B --ordered --by-sender --parallel 8 -- cat
-  sudo bucket-relay each /srv/B --out /mnt/nas/in --share --subdirectories --keep-empty --start -- cat
+  sudo -u bucket-relay bucket-relay each /srv/B --key '^order-(\d+)' --parallel 8 -- cat
+  sudo -u bucket-relay bucket-relay each /srv/B --by-sender --parallel 8 -- cat
+  sudo bucket-relay each /srv/B --out /mnt/nas/in --share --start -- cat
   sudo -u bucket-relay bucket-relay each /srv/B --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
   sudo bucket-relay each /srv/B --to sftp://acme@partner.example.com/drop --identity id_ed25519 --start`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -104,43 +104,34 @@ func NewEach() *cobra.Command {
 		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
 	}
 	cmd.Flags().StringVar(&cfg.Out, "results", "", "publish the files that the command writes at {result} in this existing `DIRECTORY`")
-	cmd.Flags().StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file: `fail|drop` (default: fail with --results, drop with --out)")
 	cmd.Flags().StringVar(&cfg.Out, "out", "", "publish the command's standard output in this existing directory")
 	cmd.Flags().BoolVar(&cfg.Share, "share", false, "the directory of --out or --results is on a share: wait while that is not mounted")
-	cmd.Flags().BoolVar(&cfg.KeepEmpty, "keep-empty", false, "with --out, publish an empty output if the input was empty too, as a .done file is")
-	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time; a script may need --scratch")
+	cmd.Flags().IntVar(&cfg.Parallel, "parallel", each.DefaultParallel, "maximum number of commands or uploads that run at a time")
 	registerCommandFlags(cmd, &cfg)
 	cmd.Flags().IntVar(&cfg.Tries, "tries", each.DefaultTries, "number of failed attempts before a file becomes a dead letter")
 	cli.DurationVar(cmd, &cfg.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
 	cli.DurationVar(cmd, &cfg.Grace, "grace", each.DefaultGrace, "time that running commands have to finish after a signal")
-	cmd.Flags().BoolVar(&cfg.SendErrors, "send-errors", false, "let the sender of a dead letter read its error text, which may contain secrets, with 'dead ls --workers'")
-	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories, as for every inbox with by_sender; $RELAY_NAME is then a relative path")
-	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files of a numbered inbox in order, also through retries")
-	cmd.Flags().StringVar(&cfg.Key, "key", "", "with --ordered, keep the order only among files for which this `PATTERN` matches the same text")
-	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "with --ordered, keep the order only among the files of one sender")
+	cmd.Flags().BoolVar(&cfg.Subdirectories, "subdirectories", false, "also process files in subdirectories; $RELAY_NAME is then a relative path (default: on if the inbox has subdirectories)")
+	cmd.Flags().BoolVar(&cfg.Ordered, "ordered", false, "process the files in order, also through retries (default: on if the inbox is numbered)")
+	cmd.Flags().StringVar(&cfg.Key, "key", "", "in a numbered inbox, keep the order only among files for which this `PATTERN` matches the same text")
+	cmd.Flags().BoolVar(&cfg.BySender, "by-sender", false, "in a numbered inbox, keep the order only among the files of one sender")
 	cli.GroupFlags(cmd, "Flags for the order of files", "ordered", "key", "by-sender")
 	asService.register(cmd)
 	to.register(cmd)
 	cli.CompleteFlag(cmd, "out", cli.Directories)
 	cli.CompleteFlag(cmd, "results", cli.Directories)
-	cli.CompleteFlag(cmd,
-		"empty", cobra.FixedCompletions([]string{string(each.EmptyFail), string(each.EmptyDrop)}, cobra.ShellCompDirectiveNoFileComp))
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "key")
 	return cli.LocalCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		cfg.Inbox = c.Args[0]
 		cfg.Command = c.Args[1:]
 		cfg.HasResults = c.Cmd.Flags().Changed("results")
+		cfg.IgnoresOrder = c.Cmd.Flags().Changed("ordered") && !cfg.Ordered
+		cfg.SkipsSubdirectories = c.Cmd.Flags().Changed("subdirectories") && !cfg.Subdirectories
 		if cfg.HasResults && c.Cmd.Flags().Changed("out") {
 			return cli.Usage(errors.New("--results cannot be combined with --out: a command writes either files or its standard output"))
 		}
 		return dispatchEach(ctx, c, &cfg, &to, &asService)
 	})
-}
-
-// registerCommandFlags declares the flags that are the same for each and work.
-func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
-	cmd.Flags().BoolVar(&cfg.Scratch, "scratch", false, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
-	cmd.Flags().BoolVar(&cfg.KeepTime, "keep-time", false, "give each result the modification time of its input")
 }
 
 // dispatchEach validates the command line, and then runs it, checks it or changes its service.
@@ -172,8 +163,11 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 	if err := cfg.Validate(); err != nil {
 		return cli.Usage(err)
 	}
-	if !asService.check { // --start has printed them
-		asService.printWarnings(c, *cfg)
+	if cfg.HasStrayResult() && !isService(c) {
+		return cli.Usage(errors.New("without --results, nothing that the command writes at {result} is published; add --results DIRECTORY"))
+	}
+	if err := asService.prepareCommand(c, cfg, cfg.Out != ""); err != nil {
+		return cli.Usage(err)
 	}
 	switch {
 	case asService.start:
@@ -198,9 +192,6 @@ func runEach(ctx context.Context, c *cli.Call, cfg each.Config) error {
 	cfg.Report = t.report
 	t.connect(&cfg, "each")
 	cfg.OnStart = func() { fmt.Fprintf(c.Stderr, "processing files in %s\n", console.Printable(cfg.Inbox)) }
-	if cfg.Ordered && cfg.Key == "" && !cfg.BySender && cfg.Parallel > 1 {
-		cfg.OnError(errors.New("--ordered without --key or --by-sender processes one file at a time, whatever --parallel says"))
-	}
 	if err := each.Run(ctx, kill, cfg); err != nil {
 		return err
 	}

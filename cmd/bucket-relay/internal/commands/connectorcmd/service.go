@@ -19,7 +19,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/node/machine/service/device"
-	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/disk/perm"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
@@ -108,14 +107,6 @@ func (s *serviceFlags) validate(flags *pflag.FlagSet, url string) error {
 		return errors.New("--allow is empty")
 	}
 	return nil
-}
-
-// printWarnings prints the warnings about a command of each or work.
-func (s *serviceFlags) printWarnings(c *cli.Call, cfg each.Config) {
-	cfg.Scratch = cfg.Scratch && !s.start // --start makes relative paths absolute
-	for _, warning := range cfg.Warnings() {
-		errorPrinter(c.Stderr, c.Cmd.Name())(warning)
-	}
 }
 
 var variableName = regexp.MustCompile(`^[A-Za-z_]\w*$`)

@@ -100,6 +100,7 @@ func completeEach(ctx context.Context, p *instance.Plan, cfg *each.Config) (inbo
 	if cfg.Grace > each.DefaultGrace {
 		p.Settings.Grace = cfg.Grace
 	}
+	p.NoteGrace(cfg.Grace)
 	p.Journals = []string{filepath.Join(inbox, ".relay", "each")}
 	if cfg.Out != "" {
 		cfg.Out, err = openOut(p, cfg)

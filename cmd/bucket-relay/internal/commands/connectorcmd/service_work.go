@@ -83,7 +83,7 @@ func (o *workFlags) stopService(ctx context.Context, c *cli.Call) (err error) {
 func (o *workFlags) completePlan(c *cli.Call, p *instance.Plan) (invitation string, command []string, err error) {
 	dir := p.Home() // unlike /var/tmp, it is private and no cleaner visits it
 	if o.Dir != "" && filepath.Clean(o.Dir) != dir {
-		dir, err = p.Open(o.Dir)
+		dir, err = p.OpenOrCreate(o.Dir)
 		if err != nil {
 			return "", nil, fmt.Errorf("--dir: %w", err)
 		}
@@ -92,6 +92,7 @@ func (o *workFlags) completePlan(c *cli.Call, p *instance.Plan) (invitation stri
 		return "", nil, err
 	}
 	p.Settings.Grace = o.Each.Grace + o.FlushTimeout
+	p.NoteGrace(o.Each.Grace)
 	if o.IdleExit > 0 {
 		p.Settings.MayEnd = true
 		p.Notes = append(p.Notes, "after --idle-exit, the service stays stopped until the next boot, or until: sudo systemctl start "+p.Unit())

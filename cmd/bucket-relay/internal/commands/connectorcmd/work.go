@@ -27,13 +27,14 @@ or in $` + invitationVariable + `.
 {} is replaced by the path of the job's file. If the invitation has --send, every
 file that the command writes at {result} or in $RELAY_RESULTS is sent there. A
 command that prints its result needs --stdout. {result-dir}, the variables and
-the exit codes are the same as for 'bucket-relay each'. Give --scratch to a script
-that keeps files in its current directory or in $TMPDIR.
+the exit codes are the same as for 'bucket-relay each'. Each attempt runs in an
+empty directory, which is deleted afterwards, so use absolute paths.
 
 The sender keeps each file until its results have arrived, so a worker may be
 killed at any time. Its jobs then run again elsewhere. On the sender,
 'bucket-relay wait --processed' waits for a batch, and
-'bucket-relay dead ls --workers' lists the failed jobs with their error texts.
+'bucket-relay dead ls --workers' lists the failed jobs. A member also gets their
+error texts, and a site gets them only with --send-errors.
 
 After SIGTERM, SIGHUP or Ctrl-C, running jobs have --grace to finish. The worker
 sends their results, leaves the pool and removes its directory. A further SIGTERM
@@ -92,7 +93,7 @@ func NewWork(version string) *cobra.Command {
 		ValidArgsFunction: cli.FirstArgOnly(cli.AnyFiles),
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&o.Each.Parallel, "parallel", each.DefaultParallel, "maximum number of jobs that run at a time; a script may need --scratch")
+	flags.IntVar(&o.Each.Parallel, "parallel", each.DefaultParallel, "maximum number of jobs that run at a time")
 	registerCommandFlags(cmd, &o.Each)
 	flags.IntVar(&o.Each.Tries, "tries", defaultWorkTries, "number of failed attempts before a job has failed")
 	cli.DurationVar(cmd, &o.Each.Timeout, "timeout", 0, "time limit for one attempt; 0 means no limit")
@@ -100,14 +101,11 @@ func NewWork(version string) *cobra.Command {
 	cli.DurationVar(cmd, &o.FlushTimeout, "flush-timeout", defaultFlushTimeout, "time that the worker then has to send its results")
 	cli.DurationVar(cmd, &o.IdleExit, "idle-exit", 0, "end after this time without a job; 0 means never")
 	flags.BoolVar(&o.hasStdout, "stdout", false, "the result is the command's standard output, under the name of the job's file")
-	flags.StringVar((*string)(&o.Each.Empty), "empty", "", "whether a success without a result is a failure, or drops the job: `fail|drop` (default: fail; drop with --stdout)")
-	flags.BoolVar(&o.Each.KeepEmpty, "keep-empty", false, "with --stdout, send an empty result if the job's file was empty too")
 	flags.StringVar(&o.Dir, "dir", "", "create the worker's private directory in this `DIRECTORY` (default: $TMPDIR, /var/tmp or /tmp; with --start, below /var/lib/bucket-relay-work)")
 	flags.StringVar(&o.HTTP, "http", "", "serve /healthz, /readyz and /metrics at this `host:port`")
 	flags.StringVar(&o.Proxy, "proxy", "", "reach the members through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
 	o.asService.register(cmd)
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
-	cli.CompleteFlag(cmd, "empty", cli.OneOf(string(each.EmptyFail), string(each.EmptyDrop)))
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "flush-timeout", "idle-exit", "http", "proxy")
 	return cli.LocalCommand(cmd, o.dispatch)
 }
@@ -138,7 +136,9 @@ func (o *workFlags) dispatch(ctx context.Context, c *cli.Call) (err error) {
 	case o.asService.check:
 		return o.asService.finishCheck(c, work.Check(ctx, o.Config))
 	}
-	o.asService.printWarnings(c, o.Each)
+	if err := o.asService.prepareCommand(c, &o.Each, len(o.Invitation.Send) > 0); err != nil {
+		return cli.Usage(err)
+	}
 	if o.asService.start {
 		return o.asService.run(ctx, c, o.job(ctx, c))
 	}
@@ -196,7 +196,6 @@ func (o *workFlags) completeEach(c *cli.Call, command []string) error {
 	hasResults := len(o.Invitation.Send) > 0
 	o.Each.Command = command
 	o.Each.Subdirectories = true
-	o.Each.SendErrors = true
 	o.Each.HasResults = hasResults && !o.hasStdout
 	for _, name := range []string{"stdout", "empty", "keep-empty", "keep-time"} {
 		if !hasResults && c.Cmd.Flags().Changed(name) {
@@ -206,8 +205,6 @@ func (o *workFlags) completeEach(c *cli.Call, command []string) error {
 	switch {
 	case o.IdleExit < 0 || o.FlushTimeout < 0:
 		return errors.New("--idle-exit and --flush-timeout must not be negative")
-	case o.Each.KeepEmpty && !o.hasStdout:
-		return errors.New("--keep-empty needs --stdout")
 	case o.Each.HasStrayResult() && o.hasStdout:
 		return errors.New("with --stdout, the result is the command's standard output; omit either {result} or --stdout")
 	case o.Each.HasStrayResult():

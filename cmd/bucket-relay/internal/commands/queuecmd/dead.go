@@ -55,8 +55,8 @@ rows have the same id.
 
 With --workers, list this node's files that have failed at their consumers, each
 with the last lines that its command has printed. --wide shows up to 1000 bytes.
-A member gets that text from other members. In any other case, 'each' needs
---send-errors.`,
+A member gets that text from other members, and from 'work'. In any other case,
+'each' or 'work' needs --send-errors.`,
 		Example: `  sudo bucket-relay dead ls
   sudo bucket-relay dead ls --workers
   sudo bucket-relay dead ls --site a

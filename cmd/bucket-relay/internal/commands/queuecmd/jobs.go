@@ -23,7 +23,8 @@ job is a file for 'work', or for 'each' in an inbox with the option 'worker' or
 
 ATTEMPT includes the attempts at earlier workers. LAST OUTPUT is the last line
 that the command has printed. Like an error text, it needs a token with the
-scope admin, and 'each' on a site sends it only with --send-errors.
+scope admin. 'each' on a site sends it only with --send-errors, and a site gets
+it only with that flag.
 
 'bucket-relay dead ls --workers' lists the failed jobs, and
 'bucket-relay queue drop CLUSTER --cancel --running' ends the running ones.`,

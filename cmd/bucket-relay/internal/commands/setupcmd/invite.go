@@ -54,8 +54,7 @@ it at once, to take jobs from that cluster and to send results to the one of
 and ends after --expires. The members warn 14 days before that, and when too few
 of the named members are left. Then run the command again, and restart the
 workers with the new invitation. 'bucket-relay sites revoke NAME' ends all
-workers of that name. Give the inbox for the results the option results, as in
-'bucket-relay add --collect done=/srv/mp4,results'.
+workers of that name.
 
 With --replace, the invitation is for the next device of an existing site, even a
 revoked one. It has the site's current rights and options, and those that --send

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/node/sending"
@@ -20,8 +21,9 @@ func NewPrepare() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prepare",
 		Short: "Check the service's disks and shares before it starts",
-		Long: `Leave unreachable directories out of the service's sandbox, and find the files
-that mounts hide in outboxes. systemd runs this command before each start.`,
+		Long: `Leave unreachable directories out of the service's sandbox, find the files that
+mounts hide in outboxes, and create the missing --dir of each worker. systemd
+runs this command before each start.`,
 		Example: `  sudo bucket-relay prepare`,
 		Hidden:  true,
 	}
@@ -34,7 +36,7 @@ that mounts hide in outboxes. systemd runs this command before each start.`,
 		for path, cause := range unreachable {
 			fmt.Fprintf(c.Stderr, "warning: the service starts without %s: %v\n", path, cause)
 		}
-		return errors.Join(err, reportStrays(ctx))
+		return errors.Join(err, instance.CreateWorkDirs(ctx), reportStrays(ctx))
 	})
 }
 

@@ -3,6 +3,7 @@ package instance
 import (
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/node/machine/service/device"
@@ -59,6 +60,17 @@ func (p *Plan) Copy(name, source string) (string, error) {
 // StoredPath returns the absolute path at which a plan has stored a file for an instance.
 func StoredPath(i service.Instance, name string) string {
 	return filepath.Join(i.Dir(), ownPrefix+name)
+}
+
+// rebootTimeout is JobTimeoutSec of reboot.target and poweroff.target, after which systemd kills all services.
+const rebootTimeout = 30 * time.Minute
+
+// NoteGrace adds a note if a reboot would not wait for the value of --grace.
+func (p *Plan) NoteGrace(grace time.Duration) {
+	if grace > rebootTimeout {
+		p.Notes = append(p.Notes, fmt.Sprintf("systemd forces a reboot or a shutdown after %.0f minutes, whatever --grace says; "+
+			"to let longer jobs finish, first run: sudo systemctl stop %s", rebootTimeout.Minutes(), p.Unit()))
+	}
 }
 
 func (p *Plan) validate() error {

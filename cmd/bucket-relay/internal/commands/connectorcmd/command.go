@@ -1,0 +1,87 @@
+package connectorcmd
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/node/machine/service"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+)
+
+// registerCommandFlags declares the flags that are the same for each and work.
+func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
+	f := cmd.Flags()
+	f.BoolVar(&cfg.Scratch, "scratch", true, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
+	f.StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file, as a filter needs: `fail|drop` (default: fail)")
+	f.BoolVar(&cfg.KeepEmpty, "keep-empty", true, "publish an empty standard output if the input was empty too, as a .done file is")
+	f.BoolVar(&cfg.KeepTime, "keep-time", false, "give each result the modification time of its input")
+	f.BoolVar(&cfg.SendErrors, "send-errors", false, "let a site that has sent a file read what its command has printed, which may contain secrets")
+	cli.CompleteFlag(cmd, "empty", cli.OneOf(string(each.EmptyFail), string(each.EmptyDrop)))
+}
+
+// isService reports whether this process is an instance of its command's packaged unit.
+func isService(c *cli.Call) bool {
+	return strings.HasPrefix(os.Getenv(service.UnitVariable), service.Instance{Command: c.Cmd.Name()}.Unit())
+}
+
+// prepareCommand completes and checks the valid command of each or work. hasOutput says that it has a place for results.
+//
+// A service must keep working after an upgrade, with the arguments that it has stored. --start therefore stores --scratch
+// and --empty, and a service without them has the defaults under which it was installed.
+func (s *serviceFlags) prepareCommand(c *cli.Call, cfg *each.Config, hasOutput bool) error {
+	if len(cfg.Command) == 0 || s.check {
+		return nil
+	}
+	warn := errorPrinter(c.Stderr, c.Cmd.Name())
+	for _, warning := range cfg.Warnings() {
+		warn(warning)
+	}
+	switch {
+	case s.start: // it makes relative paths absolute
+		return storeDefaults(c.Cmd, hasOutput)
+	case isService(c):
+		if kept := keepFormerDefaults(c.Cmd, cfg, hasOutput); len(kept) > 0 {
+			warn(fmt.Errorf("this service runs with %s, as it did before version 0.13.0; to get the safer defaults, repeat its command with --start",
+				strings.Join(kept, " and ")))
+		}
+		return nil
+	}
+	paths, corrected := cfg.RelativeArguments(hasOutput)
+	if len(paths) == 0 {
+		return nil
+	}
+	line := slices.Concat([]string{c.Cmd.Name()}, c.Args[:c.Cmd.ArgsLenAtDash()], s.flagsForService(c.Cmd.Flags()), []string{"--"}, corrected)
+	return fmt.Errorf("the command runs in an empty directory, so %q would not lead to this one; run:\n  bucket-relay %s\n"+
+		"If that argument is no path, start in another directory. With --scratch=false, all commands share this directory", paths[0], shellWords(line))
+}
+
+// storeDefaults marks the flags as given whose absence keepFormerDefaults would interpret.
+func storeDefaults(cmd *cobra.Command, hasOutput bool) error {
+	f := cmd.Flags()
+	err := f.Set("scratch", f.Lookup("scratch").Value.String())
+	if hasOutput && !f.Changed("empty") {
+		err = errors.Join(err, f.Set("empty", string(each.EmptyFail)))
+	}
+	return err
+}
+
+// keepFormerDefaults applies the defaults of the releases that did not store them, and returns those as flags. The command
+// of such a service may read the files in its instance's directory, and may be a filter.
+func keepFormerDefaults(cmd *cobra.Command, cfg *each.Config, hasOutput bool) (kept []string) {
+	if !cmd.Flags().Changed("scratch") {
+		cfg.Scratch = false
+		kept = append(kept, "--scratch=false")
+	}
+	isStream := hasOutput && !cfg.HasResults
+	if isStream && cfg.Empty == "" {
+		cfg.Empty = each.EmptyDrop
+		kept = append(kept, "--empty drop")
+	}
+	return kept
+}

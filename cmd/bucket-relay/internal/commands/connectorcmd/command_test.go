@@ -1,0 +1,43 @@
+package connectorcmd
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+)
+
+// parseCommandFlags returns a command with the flags that each and work share.
+func parseCommandFlags(t *testing.T, args ...string) (*cobra.Command, *each.Config) {
+	t.Helper()
+	cmd, cfg := &cobra.Command{}, &each.Config{}
+	registerCommandFlags(cmd, cfg)
+	if err := cmd.Flags().Parse(args); err != nil {
+		t.Fatal(err)
+	}
+	return cmd, cfg
+}
+
+func TestServiceKeepsTheDefaultsUnderWhichItWasInstalled(t *testing.T) {
+	cmd, cfg := parseCommandFlags(t)
+	if kept := keepFormerDefaults(cmd, cfg, true); cfg.Scratch || cfg.Empty != each.EmptyDrop || len(kept) != 2 {
+		t.Errorf("a service of 0.12.0 has %+v, and reports %q", cfg, kept)
+	}
+
+	var s serviceFlags
+	s.register(&cobra.Command{})
+	for _, given := range [][]string{nil, {"--scratch=false"}} {
+		cmd, _ = parseCommandFlags(t, given...)
+		if err := storeDefaults(cmd, true); err != nil {
+			t.Fatal(err)
+		}
+		stored := s.flagsForService(cmd.Flags())
+		cmd, cfg = parseCommandFlags(t, stored...)
+		kept := keepFormerDefaults(cmd, cfg, true)
+		if cfg.Scratch == slices.Contains(given, "--scratch=false") || cfg.Empty != each.EmptyFail || kept != nil {
+			t.Errorf("a new service with the arguments %q has %+v, and reports %q", stored, cfg, kept)
+		}
+	}
+}
