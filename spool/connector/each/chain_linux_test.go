@@ -47,6 +47,7 @@ func TestInputWithoutOutputIsProcessedAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, "test $RELAY_ATTEMPT = 2")
 	w.useOutbox()
+	w.cfg.Empty = EmptyDrop
 	f := w.track("a")
 	w.runUntil("a again", "a done")
 	w.wantState(f, "processed")

@@ -1,10 +1,12 @@
 package each
 
 import (
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
@@ -59,7 +61,12 @@ func TestJobWithoutAPlaceForResultsFailsIfItLeavesFiles(t *testing.T) {
 	t.Parallel()
 	w := newPathFixture(t, `case $RELAY_NAME in packed) mv "$1" "$1.gz";; copied) cp "$1" "$1.bak";; *) : >temporary; mkdir "$1.d";; esac`)
 	w.cfg.Scratch = true
-	w.cfg.Cache = cache.New(cache.Config{})
+	w.cfg.Cache = cache.New(cache.Config{
+		Tries:       3,
+		LeaseTime:   func() time.Duration { return time.Hour },
+		IsConnected: func() bool { return true },
+		Logger:      slog.New(slog.DiscardHandler),
+	})
 	w.put("packed", "copied", "imported")
 	w.runUntil("packed set-aside", "copied set-aside", "imported done")
 	for _, d := range w.dead() {

@@ -21,17 +21,18 @@ func (w *fixture) setOption(flag string) {
 func TestNumberedInboxImpliesOrder(t *testing.T) {
 	t.Parallel()
 	const first, second = "000000000001.created", "000000000002.paid"
-	for ignoresOrder, want := range map[bool][]string{
-		false: {first + " again", first + " done", second + " done"},
-		true:  {first + " again", second + " done", first + " done"},
-	} {
-		w := newFixture(t, `case $RELAY_NAME in *created) test $RELAY_ATTEMPT = 2;; esac`)
+	for _, ignoresOrder := range []bool{false, true} {
+		w := newFixture(t, `case $RELAY_NAME in *created) exit 65;; esac`)
 		w.cfg.IgnoresOrder = ignoresOrder
-		w.cfg.seams.backoff = func(int) time.Duration { return 300 * time.Millisecond }
+		w.cfg.seams.checkInterval = time.Millisecond
 		w.setOption(spool.NumberedFlag)
 		w.put(first, second)
-		w.runUntil(first+" again", first+" done", second+" done")
-		wantFiles(t, "outcomes", w.outcomes(), want...)
+		w.start()
+		if !ignoresOrder {
+			w.awaitCounts("the second file to be held back", func(c Counts) bool { return c.Order.Dead.Files == 1 })
+			mustSucceed(t, DeadLetters{Inbox: w.in}.Remove(t.Context(), func(Dead) bool { return true }))
+		}
+		w.await(first+" set-aside", second+" done")
 	}
 }
 

@@ -460,6 +460,7 @@ func TestFileWithDiagnosticsAndNoOutputIsLogged(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, `case $RELAY_NAME in broken) echo failed >&2 | cat;; noisy) echo warning >&2; cat;; esac`)
 	w.cfg.Out = w.out
+	w.cfg.Empty = EmptyDrop
 	w.put("broken", "filtered", "noisy")
 	w.runUntil("broken done", "filtered done", "noisy done")
 	wantFiles(t, "outputs", files(t, w.out), "noisy=noisy")

@@ -88,6 +88,7 @@ func TestDirectoryNamesTheSenderOfAFileWithoutATag(t *testing.T) {
 	t.Parallel()
 	w := newSenderFixture(t, "")
 	w.cfg.Ordered, w.cfg.BySender = false, false
+	mustSucceed(t, os.Remove(filepath.Join(w.in, relayDir, spool.NumberedFlag)))
 	nodetest.MustWrite(t, filepath.Join(w.in, relayDir, spool.BySenderFlag), "")
 	if err := os.Mkdir(filepath.Join(w.in, "shop"), 0o755); err != nil {
 		t.Fatal(err)
