@@ -68,6 +68,33 @@ func (l *Log) readSince(ctx context.Context, since time.Time, read func(text []b
 	return true
 }
 
+// EachResult visits the results that a collector has published, oldest first. It skips unreadable segments.
+func (l *Log) EachResult(ctx context.Context, collector string, visit func(Event) error) error {
+	if !l.Keeps() {
+		return nil
+	}
+	var text []byte
+	for _, p := range l.index() {
+		text, _ = readSegment(l.files.path(p.number), text) // it is empty after an error
+		for line := range bytes.Lines(text) {
+			var e Event
+			if !hasKind(line, Received) || !bytes.Contains(line, []byte(`,"input":"`)) || json.Unmarshal(line, &e) != nil {
+				continue
+			}
+			if e.Spool != collector || e.Superseded {
+				continue
+			}
+			if err := visit(e); err != nil {
+				return err
+			}
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // outcomeSearch follows deliveries through the segments.
 type outcomeSearch struct {
 	deliveries []Event

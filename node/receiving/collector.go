@@ -95,6 +95,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		Logger:               log,
 		Published:            in.publishedFunc(r, record),
 		Recovered:            record.recovered,
+		FormerResults:        func(visit func(inbox.FormerResult) error) error { return record.formerResults(in.life, visit) },
 		TakenOver:            record.takenOver,
 		Removed:              record.removed,
 		AcknowledgeProcessed: r.acknowledgesProcessed(),

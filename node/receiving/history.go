@@ -1,6 +1,8 @@
 package receiving
 
 import (
+	"cmp"
+	"context"
 	"strings"
 	"time"
 
@@ -27,6 +29,14 @@ func (r recorder) published(all []inbox.Publication) {
 // recovered implements inbox.Config.Recovered.
 func (r recorder) recovered(last inbox.Publication, unconfirmed []inbox.Publication) {
 	r.history.Reconcile(r.eventOf(last), r.eventsOf(unconfirmed))
+}
+
+// formerResults implements inbox.Config.FormerResults.
+func (r recorder) formerResults(ctx context.Context, visit func(inbox.FormerResult) error) error {
+	return r.history.EachResult(ctx, r.collector, func(e history.Event) error {
+		input := spool.Input{Sender: e.InputSender, Path: e.Input}
+		return visit(inbox.FormerResult{Path: cmp.Or(e.As, e.Name), Size: e.Size, Digest: e.SHA, Input: input})
+	})
 }
 
 // removed implements inbox.Config.Removed.

@@ -149,11 +149,18 @@ func (r *role) runIssues(runs inbox.IncompleteRuns, now time.Time) (all []health
 			fmt.Sprintf("only some results of %q are published", runs.Interrupted),
 			"remove the cause, which the node's log names; the inbox then publishes the rest")))
 	}
+	if run := runs.Stranded; run.Input != "" {
+		reason := fmt.Sprintf("the run of %q cannot be completed, because %s; its results are kept, because they may be the only copies",
+			run.Input, run.Cause)
+		remedy := "deliver the other results from the worker's outbox or its dead letters, or send the input again; " +
+			"to give up the results, delete " + run.Files
+		return append(all, r.subject().Issue("stranded run", spool.Stuck(spool.CodeIncompleteRun, reason, remedy)))
+	}
 	if runs.Results == 0 || now.Sub(runs.Since) < runNoticeAge {
 		return all
 	}
 	reason := fmt.Sprintf("results are held back until their runs are complete (example input: %s)", runs.Input.Path)
-	remedy := "nothing is needed if the job runs again or was cancelled; the inbox removes these results by " + runs.Until.UTC().Format(time.DateOnly)
+	const remedy = "nothing is needed if the worker returns, or if the job runs again"
 	waiting := spool.Waiting(spool.CodeIncompleteRun, reason, remedy)
 	return append(all, r.subject().Issue("incomplete runs", waiting).Affecting(runs.Results, runs.Since))
 }

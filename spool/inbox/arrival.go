@@ -51,6 +51,7 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 		}
 	}()
 	linkInOrder(all)
+	in.tags.detectRunner()
 	for i := range all {
 		s := all[i].(*staging)
 		out[i].Err = s.begin()
@@ -84,6 +85,9 @@ func (in *Inbox) PublishAll(all []spool.Staging) []spool.Result {
 		if out[i].Err != nil {
 			s.reject(out[i].Err)
 		}
+		if out[i].Err != nil && s.isOfRun() {
+			out[i].Err = in.runs.recordRejection(s.claims.runPlan, out[i].Err)
+		}
 	}
 	return out
 }
@@ -94,13 +98,6 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		return nil, err
 	}
 	defer in.index.leave()
-	a.Name = in.layout.nameOf(a)
-	if err := in.layout.checkName(a); err != nil {
-		return nil, err
-	}
-	if in.cfg.MaxFileBytes > 0 && a.Size > in.cfg.MaxFileBytes {
-		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrTooLarge, a.Size, in.cfg.MaxFileBytes)
-	}
 	k, err := parseKey(a.Key)
 	if err != nil {
 		return nil, err
@@ -112,11 +109,38 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if a.Run != nil && a.Run.IsAnonymous {
 		a.Run = new(a.Run.ConfinedTo(k.id().Spool))
 	}
+	if a.Run != nil { // an outbox adds a suffix to a name that is in use there
+		a.Name = a.Run.Name.Restore(a.Name)
+	}
+	var claims *nameClaims
+	if in.runs.handles(k, a) {
+		claims = &nameClaims{runs: &in.runs, runPlan: in.runs.planOf(*a.Run)}
+	}
+	s, err := in.admitAndStage(k, a, claims, stage)
+	if err == nil {
+		return s, nil
+	}
+	if claims != nil {
+		err = in.runs.recordRejection(claims.runPlan, err)
+	}
+	return nil, err
+}
+
+// admitAndStage is the second half of receive. claims is nil unless the item takes the steps of a run.
+func (in *Inbox) admitAndStage(
+	k itemKey, a spool.Arrival, claims *nameClaims, stage func(itemKey, spool.Arrival) (*staging, error),
+) (*staging, error) {
+	if err := in.layout.checkName(a); err != nil {
+		return nil, err
+	}
+	if in.cfg.MaxFileBytes > 0 && a.Size > in.cfg.MaxFileBytes {
+		return nil, fmt.Errorf("%w: %d bytes, the limit is %d", spool.ErrTooLarge, a.Size, in.cfg.MaxFileBytes)
+	}
 	// Acquire the item key before the lookup, so that any earlier upload of the item has finished.
 	if err := in.index.acquire(k); err != nil {
 		return nil, err
 	}
-	isOfRun := in.runs.handles(k, a)
+	isOfRun := claims != nil
 	if err := in.checkAdmissible(k, a, isOfRun); err != nil {
 		in.index.release(k)
 		return nil, err
@@ -127,18 +151,18 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 		return nil, err
 	}
 	if isOfRun { // an upload that finds no space also shows that its outbox has further results
-		in.runs.senders.addUploads(k.id().Spool, 1)
+		in.runs.senders.addUploads(k.id().Spool, claims.key(), 1)
 	}
 	s, err := stage(k, a)
 	if err != nil {
 		if isOfRun {
-			in.runs.senders.addUploads(k.id().Spool, -1)
+			in.runs.senders.addUploads(k.id().Spool, claims.key(), -1)
 		}
 		in.counts.receiving.Add(-1)
 		in.index.release(k)
 		return nil, err
 	}
-	s.isOfRun = isOfRun
+	s.claims = claims
 	return s, nil
 }
 

@@ -41,8 +41,8 @@ type Config struct {
 	Subdirectories bool
 	// Tree accepts hidden names, directories and executable files; see spool.CheckTreePath. It implies Subdirectories.
 	Tree bool
-	// Results keeps one complete run of each job; see [spool.Run]. It implies Subdirectories, and excludes Tree, BySender,
-	// Numbered and AcknowledgeProcessed. ConflictReplace lets a result replace a file that is no result.
+	// Results rejects a run whose name is in use, even if its input is a moved file, and drops a repeat of a job even if the
+	// results differ. It implies Subdirectories, and excludes Tree, BySender, Numbered and AcknowledgeProcessed.
 	Results bool
 	// BySender publishes each file in the directory that spool.Arrival.From names.
 	BySender bool
@@ -57,7 +57,7 @@ type Config struct {
 	// Admits reports whether the inbox may receive a new file beside this many uploads in flight. Otherwise the file is
 	// rejected with spool.ErrAtLimit. Nil admits every file. It is called concurrently, and may call the inbox.
 	Admits func(receiving int) bool
-	// Cluster is the cluster of a worker. The ids of its outputs depend on it; see spool.OnwardSeed.
+	// Cluster is the inbox's cluster. The runs and ids of its consumer's outputs depend on it; see spool.Run.Pool.
 	Cluster string
 	// Journal is asked about the files that have left the inbox. If it is nil, they count as processed.
 	Journal Journal
@@ -91,6 +91,9 @@ type Config struct {
 	Removed func([]Publication)
 	// Discarded is like Removed for [Inbox.Discard].
 	Discarded func([]Publication)
+	// FormerResults, if not nil, visits the results that the inbox is known to have published, oldest first. It is called
+	// once for each ledger, before the first result of a copied file is published.
+	FormerResults func(visit func(FormerResult) error) error
 	// Monitor observes the disk operations of the inbox. It may be nil.
 	Monitor *disk.Monitor
 	// Logger is nil for no logging.
@@ -202,6 +205,17 @@ func (c Config) hasDirectories() bool { return c.Subdirectories || c.BySender }
 
 // isMirror reports whether the inbox is meant to hold its senders' files under their exact names.
 func (c Config) isMirror() bool { return c.Tree || c.OnConflict == ConflictReplace }
+
+// replacesResults reports whether a newer run of an input replaces the older one. An inbox for a consumer gets every run.
+func (c Config) replacesResults() bool {
+	return c.Results || c.OnConflict == ConflictUpdate || c.OnConflict == ConflictReplace
+}
+
+// watchesResults reports whether a result is published again if a consumer may have removed it unread; see replacements.go.
+func (c Config) watchesResults() bool { return c.OnConflict == ConflictUpdate && !c.Results }
+
+// overwritesMessages reports whether the result of a moved file replaces any file of its name, as that file itself would.
+func (c Config) overwritesMessages() bool { return c.OnConflict == ConflictReplace && !c.Results }
 
 // updates reports whether an arrival is an update; see update.go.
 func (c Config) updates(k itemKey, a spool.Arrival) bool {

@@ -22,7 +22,7 @@ import (
 // faultInbox opens an inbox whose disk and ledger commits go through fd.
 func faultInbox(dir string, fd *disktest.Disk, change ...func(*Config)) (*Inbox, error) {
 	return openTestInbox(dir, append(change, func(c *Config) {
-		c.Subdirectories = true
+		c.Subdirectories = !c.Numbered
 		c.seams.resumeFrom = cmp.Or(c.seams.resumeFrom, 8)
 		if c.seams.openDir == nil {
 			c.seams.openDir = fd.Open

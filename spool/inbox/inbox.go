@@ -42,6 +42,7 @@ type Inbox struct {
 
 	withdrawals  withdrawals
 	runs         runStore
+	singles      singles
 	replacements replacements
 
 	counts  *counts
@@ -127,8 +128,10 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
 	in.publisher = newPublisher(in)
 	in.runs.in = in
+	in.singles.in = in
 	in.replacements.in = in
 	in.runs.senders.byOutbox = map[spool.SpoolID]runSender{}
+	in.runs.senders.byRun = map[runKey]int{}
 	in.syncer = syncer{
 		dirs:     d,
 		minFiles: cfg.seams.syncfsMinFiles,

@@ -22,18 +22,6 @@ type layout struct {
 	dirs *dirs
 }
 
-// nameOf returns the name of an arrival. A result may have got a suffix on its way, because its name was in use at the
-// worker. An inbox that can decide between such results removes that suffix.
-func (l layout) nameOf(a spool.Arrival) string {
-	if a.Run == nil {
-		return a.Name
-	}
-	if ordersVersions := l.cfg.OnConflict == ConflictReplace && a.Run.IsCopied; ordersVersions || l.cfg.Results {
-		return a.Run.Name.Restore(a.Name)
-	}
-	return a.Name
-}
-
 // pathOf returns the path that an arrival gets if that path is free.
 func (l layout) pathOf(a spool.Arrival) string {
 	if !l.cfg.BySender {

@@ -59,7 +59,7 @@ type ledgerWrite struct {
 	owners  map[spool.SpoolID]owner       // new or changed bindings of outbox ids
 	tags    tagWrite                      // of the rows in prepare
 	tallies map[spool.SpoolID]spool.Tally // including the rows in prepare
-	records []recordChange                // of the option results
+	records []recordChange                // of results
 }
 
 func (w *ledgerWrite) empty() bool {

@@ -56,12 +56,22 @@ func (n *numbering) load(l *ledger, d *dirs, fellBack bool) error {
 
 // assign puts the next number into a row's published name.
 func (n *numbering) assign(r *row) error {
-	if n.last >= spool.MaxNumber {
-		return fmt.Errorf("%w: the inbox has used its highest number, %d", spool.ErrNameTaken, uint64(spool.MaxNumber))
+	number, err := n.reserve(1)
+	if err != nil {
+		return err
 	}
-	n.last++
-	r.publishedAs = spool.NumberedName(n.last, r.name)
+	r.publishedAs = spool.NumberedName(number, r.name)
 	return nil
+}
+
+// reserve returns the first of the next count numbers.
+func (n *numbering) reserve(count int) (first uint64, _ error) {
+	if n.last+uint64(count) > spool.MaxNumber {
+		return 0, fmt.Errorf("%w: the inbox has used its highest number, %d", spool.ErrNameTaken, uint64(spool.MaxNumber))
+	}
+	first = n.last + 1
+	n.last += uint64(count)
+	return first, nil
 }
 
 // save stores the number that the inbox has inherited from its former directory, so that a

@@ -105,6 +105,10 @@ func (in *Inbox) statesOf(rows []row) ([]spool.Processing, error) {
 			states[i].State = state
 			continue
 		}
+		if r.isSuperseded { // see singles.go
+			states[i].State = spool.ProcessingDone
+			continue
+		}
 		file := Taken{Path: r.publishedAs, ID: r.key.trackingID()}
 		unread, err := in.isUnread(file)
 		if err != nil {

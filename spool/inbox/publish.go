@@ -176,12 +176,16 @@ func (p *publisher) work() bool {
 	if hasWork := len(group) > 0 || len(p.sweeps) > 0 || flush || maintainsRuns; !hasWork {
 		return false
 	}
-	if hasChain(group) && hasResult(group) { // results take other steps than the files between them
-		for i := range group {
-			p.publishGroup(reportRejected(group[i : i+1]))
+	for {
+		n := distinctPrefix(group)
+		if hasChain(group) && hasResult(group) { // results take other steps than the files between them
+			n = 1
 		}
-	} else {
-		p.publishGroup(group)
+		p.publishGroup(reportRejected(group[:n]))
+		group = group[n:]
+		if len(group) == 0 {
+			break
+		}
 	}
 	if maintainsRuns && p.in.index.unavailableErr() == nil {
 		if err := p.in.runs.maintain(false); err != nil {
@@ -199,7 +203,7 @@ func (p *publisher) signal() { await.Signal(p.wake) }
 func (p *publisher) pendingWrite() ledgerWrite {
 	watermarks := p.in.index.takeWatermarks()
 	p.in.withdrawals.dropPassing(watermarks)
-	return ledgerWrite{delivered: p.published, watermarks: watermarks}
+	return ledgerWrite{delivered: p.published, watermarks: watermarks, records: p.in.singles.changes()}
 }
 
 // publishGroup performs S4 to S8 for a group, and S9 for the previous group. Each step finishes for
@@ -222,6 +226,7 @@ func (p *publisher) publishGroup(group []*staging) {
 	names := newRenamer(in)
 	names.checkFirst = p.hadConflict || hasChain(group) || hasDuplicateNames(group) // a conflict at the rename would end a chain
 	for _, s := range group {
+		in.singles.examine(s)
 		s.rejection = names.choose(s)
 	}
 	group = reportRejected(group)
@@ -248,7 +253,7 @@ func (p *publisher) publishResults(group []*staging) (others []*staging) {
 	}
 	var results []*staging
 	for _, s := range group {
-		if s.isOfRun {
+		if s.isOfRun() {
 			results = append(results, s)
 		} else {
 			others = append(others, s)
@@ -265,7 +270,7 @@ func (p *publisher) publishResults(group []*staging) (others []*staging) {
 // that they record as published.
 func (p *publisher) commitRecords(changes []recordChange, published []row) error {
 	w := p.pendingWrite()
-	w.records = append(changes, func(tx *bbolt.Tx) error { return storeLast(tx, published) })
+	w.records = append(append(w.records, changes...), func(tx *bbolt.Tx) error { return storeLast(tx, published) })
 	if len(published) > 0 {
 		p.in.counts.last.Store(p.in.cfg.seams.now().Unix())
 	}
@@ -299,6 +304,7 @@ func (p *publisher) writePending(w ledgerWrite) error {
 		disk.Crash(disk.PointDelivered)
 	}
 	p.published = nil
+	p.in.singles.recordCommit()
 	if len(w.watermarks) > 0 {
 		p.in.parts.dropIdle(false)
 	}
@@ -390,6 +396,7 @@ func (p *publisher) issueReceipts(done []*staging, at time.Time) error {
 		p.published = append(p.published, s.row)
 		publications = append(publications, s.row.publication())
 		in.counts.addPublished(s.row)
+		in.singles.recordPublished(s)
 		in.obstacles.recordPublished(s.row.publishedAs)
 	}
 	in.cfg.Published(publications)

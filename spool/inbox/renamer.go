@@ -59,6 +59,9 @@ func (n *renamer) choose(s *staging) error {
 // assignName is choose without the search for an obstacle.
 func (n *renamer) assignName(s *staging) error {
 	r := &s.row
+	if r.isSuperseded {
+		return nil
+	}
 	if n.in.cfg.Numbered {
 		return n.in.numbers.assign(r)
 	}
@@ -321,6 +324,9 @@ func (n *renamer) renumber(taken []*staging) (again, rejected []*staging, err er
 // definitely not in the inbox: the stage file still exists, or another process removed it.
 func (n *renamer) renameOne(s *staging) (unpublished bool, err error) {
 	r := s.row
+	if r.isSuperseded { // a repeated result, or recovery has found the row between the two steps of its S6
+		return true, errSuperseded
+	}
 	if spool.IsDirectory(r.name) {
 		return true, n.createDirectory(r.publishedAs)
 	}

@@ -24,8 +24,8 @@ const (
 
 var errConsumerChanged = errors.New("the consumer has changed the file")
 
-// replacements watches the updates that have just taken the place of another file. A consumer may have read that file, and
-// then remove the update unread. If the name vanishes within replacementTime, the update is therefore published again as a
+// replacements watches the updates and results that have just taken the place of another file. A consumer may have read
+// that file, and then remove the update unread. If the name vanishes within replacementTime, the update is therefore published again as a
 // possible duplicate. Its content comes from a hard link, so the sender need not be online or still have the original.
 // Safe for concurrent use.
 type replacements struct {
@@ -83,9 +83,9 @@ func (r *replacements) loadLink(link string) error {
 	return nil
 }
 
-// around calls move, which is the rename of an update, and returns its results. The update ends the watch of any earlier
-// file at its path. If it displaces a file, its own watch begins.
-func (r *replacements) around(s *staging, displaces bool, move func() (bool, error)) (unpublished bool, err error) {
+// around calls move, which renames the entry staged of stage/, and returns its results. The item ends the watch of any
+// earlier file at its path. If it displaces a file, its own watch begins.
+func (r *replacements) around(s *staging, staged string, displaces bool, move func() (bool, error)) (unpublished bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	path := s.row.publishedAs
@@ -95,7 +95,7 @@ func (r *replacements) around(s *staging, displaces bool, move func() (bool, err
 	}
 	var next *replacement
 	if displaces && s.row.key.kind == keyItem { // a copy has no id, and is not repeated again
-		next = r.linkLocked(s)
+		next = r.linkLocked(s, staged)
 	}
 	unpublished, err = move()
 	switch {
@@ -108,9 +108,9 @@ func (r *replacements) around(s *staging, displaces bool, move func() (bool, err
 }
 
 // linkLocked links the stage file of an update. It returns nil if that fails, because delivery does not depend on the link.
-func (r *replacements) linkLocked(s *staging) *replacement {
+func (r *replacements) linkLocked(s *staging, staged string) *replacement {
 	link := s.row.key.id().FileName(s.row.publishedAs)
-	if err := r.createLinkLocked(s.row.key.stageName(), link); err != nil && !errors.Is(err, fs.ErrExist) { // as in a recovery
+	if err := r.createLinkLocked(staged, link); err != nil && !errors.Is(err, fs.ErrExist) { // as in a recovery
 		if !r.hasWarned {
 			r.in.log.Warn("cannot keep a link to a new version, so it will not arrive again if a consumer removes it unread",
 				"name", s.row.publishedAs, "err", err, "remedy", "if a program takes files from this inbox, set `on_conflict: suffix`")
@@ -171,6 +171,11 @@ func (r *replacements) release(updates []*staging) error {
 	}
 	r.mu.Unlock()
 	return r.sync()
+}
+
+// releasePath is release for a result that the inbox is about to remove.
+func (r *replacements) releasePath(path string) error {
+	return r.release([]*staging{{row: row{publishedAs: path}}})
 }
 
 // sync makes the changed links durable.

@@ -328,7 +328,8 @@ func (r row) receipt(duplicate bool) spool.Receipt {
 func (r row) matches(a spool.Arrival) bool {
 	sameSize := a.Size < 0 || a.Size == r.size
 	sameDigest := a.Digest == nil || *a.Digest == r.digest
-	return r.name == a.Name && sameSize && sameDigest
+	sameName := r.name == a.Name || (a.Run != nil && a.Run.Name.Restore(r.name) == a.Name) // version 0.12.0 kept the suffix
+	return sameName && sameSize && sameDigest
 }
 
 // encodeWatermark returns the ledger value of a watermark: version, seq, and a checksum over the

@@ -1,21 +1,19 @@
 package inbox
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// With Config.Results, the inbox publishes the results of a run together. DESIGN.md explains the steps R1 to R5. This file
-// decides which results are accepted, runs_publish.go takes the steps, and runs_ledger.go has the records.
+// The inbox publishes the results of a run together, in the steps R1 to R5. DESIGN.md explains them. This file decides which
+// results are accepted.
 
 const (
 	// runAge is how long an incomplete run is kept after its latest result, and how long an input is remembered if none of
@@ -30,26 +28,59 @@ const (
 
 // runStore decides what becomes of the results of runs. It is safe for concurrent use, except where a method needs workMu.
 type runStore struct {
-	in      *Inbox
-	status  atomic.Pointer[IncompleteRuns] // nil if there are none
-	isDue   atomic.Bool                    // the publisher must call maintain
-	senders runSenders
+	in       *Inbox
+	status   atomic.Pointer[IncompleteRuns]
+	isDue    atomic.Bool // the publisher must call maintain
+	senders  runSenders
+	adoption sync.Once
 
-	// publisher.workMu guards these fields.
-	lastPruned spool.InputID     // where prune continues
-	failures   map[runKey]string // the logged cause for each run that maintain cannot finish
+	failures atomic.Pointer[map[runKey]string] // the cause for each run that maintain cannot finish
+	fullAt   atomic.Pointer[time.Time]         // when an upload last found no space, and no run could be evicted
+
+	inputs pruneCursor // guarded by publisher.workMu
 }
 
-// IncompleteRuns describes the runs of which the inbox holds some results back.
-type IncompleteRuns struct {
-	Runs    int
-	Results int   // that have arrived, and are not published
-	Bytes   int64 // of all results that have arrived
-	// Input and Since describe the run that has been without a new result for the longest time. It is removed at Until.
-	Input        spool.Input
-	Since, Until time.Time
-	// Interrupted is the input of a run that is only partly published, or "".
-	Interrupted string
+// runPlan says under which records and paths a run is published.
+type runPlan struct {
+	Run spool.Run `json:"run"`
+	// Variant is set from R2 on if differing runs of the job all count. It depends on the names and contents of the results.
+	Variant spool.Branch `json:"variant,omitempty"`
+	Place   placement    `json:"place,omitzero"`
+}
+
+// planOf returns the plan of a result before R2.
+func (rs *runStore) planOf(run spool.Run) runPlan {
+	cfg := &rs.in.cfg
+	if cfg.Results || run.IsAnonymous {
+		run.Spread = spool.SpreadOne
+	}
+	if !cfg.replacesResults() { // each version counts as a moved file of its own
+		run.Input = spool.InputID(spool.NewFileID([]byte(string(run.Input) + run.Version.String())))
+		run.Root = run.Input
+		run.IsCopied = false
+	}
+	return runPlan{Run: run}
+}
+
+func (p runPlan) key() runKey { return runKey(p.jobKeyOf(p.Run.Branch) + p.Run.ID) }
+
+func (p runPlan) jobKeyOf(b spool.Branch) string { return string(p.Run.Owner()) + string(b) }
+
+// jobKey returns the key under which the run's results are listed.
+func (p runPlan) jobKey() string { return p.jobKeyOf(cmp.Or(p.Variant, p.Run.Branch)) }
+
+// repeatKeys returns the keys in the bucket outputs that make the run a repeat.
+func (p runPlan) repeatKeys() (keys []string) {
+	if p.Run.Spread == spool.SpreadOne {
+		return []string{p.jobKey()}
+	}
+	if p.Run.Results > 1 { // a result that is sent again cannot know the variant
+		keys = append(keys, p.jobKeyOf(p.Run.Branch.Sub("run "+p.Run.ID)))
+	}
+	if p.Variant != "" {
+		keys = append(keys, p.jobKey())
+	}
+	return keys
 }
 
 // verdict says what becomes of a run.
@@ -62,42 +93,58 @@ const (
 )
 
 // verdictOf compares a run with the records of its input.
-func (rs *runStore) verdictOf(run spool.Run) (verdict, error) {
-	input, isKnown, err := getRecord[inputRecord](rs.ledger(), bucketInputs, string(run.Owner()))
+func (rs *runStore) verdictOf(p runPlan) (verdict, error) {
+	input, isKnown, err := rs.inputOf(p.Run.Owner())
 	if err != nil || !isKnown {
 		return runWanted, err
 	}
-	if input.Version.Compare(run.Version) > 0 {
+	if input.Version.Compare(p.Run.Version) > 0 {
 		return runSuperseded, nil
 	}
-	published, _, err := getRecord[spool.Version](rs.ledger(), bucketOutputs, jobKey(run))
-	if published == run.Version {
-		return runRepeated, err
+	for _, key := range p.repeatKeys() {
+		published, exists, err := getRecord[spool.Version](rs.ledger(), bucketOutputs, key)
+		if err != nil {
+			return runWanted, err
+		}
+		if exists && published.Compare(p.Run.Version) == 0 {
+			return runRepeated, nil
+		}
 	}
-	return runWanted, err
+	return runWanted, nil
 }
 
 func (rs *runStore) ledger() *ledger { return rs.in.ledger.Load() }
 
-// handles reports whether an arrival takes the steps of a run. A run that has begun keeps them after the option is
-// removed, because its sender has deleted the results that the inbox holds.
+func (rs *runStore) inputOf(owner spool.InputID) (_ inputRecord, isKnown bool, _ error) {
+	return getRecord[inputRecord](rs.ledger(), bucketInputs, string(owner))
+}
+
+func (rs *runStore) recordOf(p runPlan) (_ runRecord, exists bool, _ error) {
+	return getRecord[runRecord](rs.ledger(), bucketRuns, string(p.key()))
+}
+
+// handles reports whether an arrival takes the steps of a run. Any other result is published like a file; see singles.go.
 func (rs *runStore) handles(k itemKey, a spool.Arrival) bool {
-	switch {
-	case a.Run == nil || k.kind != keyItem:
-		return false
-	case rs.in.cfg.Results:
-		return true
-	case rs.status.Load() == nil:
+	if rs.in == nil { // the inbox is a placeholder
 		return false
 	}
-	_, hasBegun, err := getRecord[runRecord](rs.ledger(), bucketRuns, string(runKeyOf(*a.Run)))
-	return hasBegun || err != nil
+	cfg := &rs.in.cfg
+	switch {
+	case a.Run == nil || k.kind != keyItem || spool.IsDirectory(a.Name) || cfg.AcknowledgeProcessed:
+		return false
+	case a.Run.Results > 1:
+		return true
+	case a.Run.IsAnonymous:
+		return false
+	}
+	return a.Run.IsCopied || !cfg.overwritesMessages()
 }
 
 // admit returns an error if the content of a result is not needed now. It spares a transfer, and the publisher decides.
 func (rs *runStore) admit(k itemKey, a spool.Arrival) error {
-	run := *a.Run
-	v, err := rs.verdictOf(run)
+	p := rs.planOf(*a.Run)
+	run := p.Run
+	v, err := rs.verdictOf(p)
 	if err != nil {
 		return fmt.Errorf("%w: %w", spool.ErrUnavailable, err)
 	}
@@ -106,16 +153,19 @@ func (rs *runStore) admit(k itemKey, a spool.Arrival) error {
 		repeat := row{key: k, name: a.Name, publishedAs: a.Name, size: a.Size, digest: *a.Digest, idempotencyKey: a.Key}
 		return &spool.DeliveredError{Receipt: repeat.receipt(true)}
 	}
-	if v != runWanted || !run.IsLast || run.Results == 1 {
+	if v != runWanted || run.Results == 1 {
 		return nil
 	}
-	held, _, err := getRecord[runRecord](rs.ledger(), bucketRuns, string(runKeyOf(run)))
+	held, _, err := rs.recordOf(p)
 	if err != nil {
 		return fmt.Errorf("%w: %w", spool.ErrUnavailable, err)
 	}
+	if held.IsDiscarded {
+		return held.discardedError()
+	}
 	outbox := k.id().Spool
 	mayJoinGroup := a.Size <= largeFile && rs.senders.isUploading(outbox) // as in a batch with the other results
-	if held.completes(run) || mayJoinGroup {
+	if !run.IsLast || held.completes(run) || mayJoinGroup {
 		return nil
 	}
 	if rs.senders.recordRefusal(outbox, rs.in.cfg.seams.now()) < runPatience {
@@ -130,15 +180,28 @@ func incompleteError(run spool.Run, held runRecord) error {
 }
 
 func lostError(run spool.Run, arrived int) error {
-	return fmt.Errorf("%w: the inbox has only %d of the %d results of %q; the others were rejected, have expired, or went to another inbox "+
-		"of a cluster in mode one or key; remove the cause, and retry the job", spool.ErrRunLost, arrived+1, run.Results, run.JobPath())
+	return fmt.Errorf("%w: the inbox has only %d of the %d results of %q; the others were rejected or removed, or went to another inbox; "+
+		"remove the cause, and retry the job", spool.ErrRunLost, arrived+1, run.Results, run.JobPath())
 }
+
+// isFinal reports whether a sender gives up a result that has got this error.
+func isFinal(err error) bool {
+	finals := []error{spool.ErrName, spool.ErrNameTaken, spool.ErrTooLarge, spool.ErrRunLost}
+	return slices.ContainsFunc(finals, func(final error) bool { return errors.Is(err, final) })
+}
+
+// hasResult reports whether any item of a group takes the steps of a run.
+func hasResult(group []*staging) bool { return slices.ContainsFunc(group, (*staging).isOfRun) }
+
+// isOfRun reports whether the item takes the steps R1 to R5 instead of S4 to S9.
+func (s *staging) isOfRun() bool { return s.claims != nil }
 
 // runSenders knows which outboxes are uploading results, and for how long the others have offered only results that must
 // wait. It is safe for concurrent use.
 type runSenders struct {
 	mu       sync.Mutex
 	byOutbox map[spool.SpoolID]runSender
+	byRun    map[runKey]int // the uploads in flight
 }
 
 type runSender struct {
@@ -148,9 +211,13 @@ type runSender struct {
 }
 
 // addUploads counts uploads that begin or, if n is negative, end.
-func (s *runSenders) addUploads(outbox spool.SpoolID, n int) {
+func (s *runSenders) addUploads(outbox spool.SpoolID, run runKey, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.byRun[run] += n
+	if s.byRun[run] == 0 {
+		delete(s.byRun, run)
+	}
 	uploads := s.byOutbox[outbox].uploads + n
 	if uploads == 0 {
 		delete(s.byOutbox, outbox)
@@ -163,6 +230,12 @@ func (s *runSenders) isUploading(outbox spool.SpoolID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.byOutbox[outbox].uploads > 0
+}
+
+func (s *runSenders) isUploadingRun(run runKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byRun[run] > 0
 }
 
 // recordRefusal returns how long an outbox has waited without any upload.
@@ -190,181 +263,4 @@ func (s *runSenders) forgetSilent(before time.Time) {
 			delete(s.byOutbox, outbox)
 		}
 	}
-}
-
-// claimName reports whether a result of a run replaces a file. It returns spool.ErrResultName if the name is not the
-// run's to take.
-func (rs *runStore) claimName(run spool.Run, name string) (replaces bool, _ error) {
-	in := rs.in
-	if err := in.layout.checkWindowsPath(name); err != nil {
-		return false, err
-	}
-	st, err := in.dirs.root.Stat(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return false, nil
-	case errors.Is(err, spool.ErrUnsafe):
-		return false, takenError(run, name, fmt.Sprintf("the inbox has a file or link in the place of the directory %q", path.Dir(name)), remedyMove)
-	case err != nil:
-		return false, in.obstacles.explain(name, in.dirs.nameError(err))
-	case !st.Mode.IsRegular():
-		return false, takenError(run, name, "the inbox has a directory or link of that name", remedyMove)
-	}
-	existing, isResult, err := rs.resultAt(name, st)
-	switch {
-	case err != nil:
-		return false, err
-	case !isResult && in.cfg.OnConflict == ConflictReplace:
-		return true, nil
-	case !isResult:
-		return false, takenError(run, name, fmt.Sprintf("the inbox has a file %q that is no recorded result", name), remedyReplace)
-	case existing.isReplacedBy(run):
-		return true, nil
-	}
-	other, _, err := getRecord[inputRecord](rs.ledger(), bucketInputs, string(existing.Input))
-	if err != nil {
-		return false, err
-	}
-	return false, takenError(run, name, "that is the name of a result of "+other.describeBeside(run), remedyOtherInput)
-}
-
-const (
-	remedyMove       = "move that entry out of the inbox, then retry the job"
-	remedyReplace    = "move that file out of the inbox, or give the inbox the option replace to overwrite such files, then retry the job"
-	remedyOtherInput = "to keep both, make the command choose different names and retry the job; " +
-		"if this input is unwanted, exclude it with the option match and remove the failed job; " +
-		"if the other is, exclude it, delete its results and retry"
-)
-
-func takenError(run spool.Run, name, cause, remedy string) error {
-	return fmt.Errorf("%w: the result %q of %q is not published, because %s; %s",
-		spool.ErrResultName, name, run.JobPath(), cause, remedy)
-}
-
-// resultAt returns the record of the file at a path. A result that was edited in place is recognized by its tag.
-func (rs *runStore) resultAt(name string, st disk.Stat) (_ resultRecord, isResult bool, _ error) {
-	recorded, isRecorded, err := getRecord[resultRecord](rs.ledger(), bucketResults, name)
-	if err != nil || (isRecorded && recorded.describes(st)) {
-		return recorded, isRecorded, err
-	}
-	tag, err := rs.in.tags.tagAt(rs.in.dirs.root, name, name)
-	if err != nil {
-		return resultRecord{}, false, fmt.Errorf("%w: %w", spool.ErrInDoubt, err)
-	}
-	tagged := resultVersionOf(tag)
-	if isRecorded && recorded.Input == tagged.input {
-		return recorded, true, nil
-	}
-	return resultRecord{Input: tagged.input, Version: tagged.version}, tagged.input != "", nil
-}
-
-// refresh updates the status, and reports whether maintain has work.
-func (rs *runStore) refresh() (hasWork bool, _ error) {
-	now := rs.in.cfg.seams.now()
-	rs.senders.forgetSilent(now.Add(-time.Hour))
-	var status IncompleteRuns
-	err := eachRecord(rs.ledger(), bucketRuns, "", func(_ string, r runRecord) error {
-		if status.Runs == 0 || r.At.Before(status.Since) {
-			status.Input = r.Run.First
-			status.Since = r.At
-			status.Until = r.At.Add(runAge)
-		}
-		if r.IsPublishing {
-			status.Interrupted = r.Run.JobPath()
-		}
-		status.Runs++
-		status.Results += max(0, r.Held-r.Moved)
-		status.Bytes += r.Bytes
-		return nil
-	})
-	if err != nil {
-		return false, err
-	}
-	if status.Runs == 0 {
-		rs.status.Store(nil)
-		return false, nil
-	}
-	rs.status.Store(&status)
-	return status.Interrupted != "" || now.After(status.Until), nil
-}
-
-// check updates the status, and wakes the publisher if a run must be finished or removed.
-func (rs *runStore) check() {
-	if !rs.in.cfg.Results && rs.status.Load() == nil {
-		return
-	}
-	if hasWork, _ := rs.refresh(); hasWork { // the publisher reports a failure of the ledger
-		rs.isDue.Store(true)
-		rs.in.publisher.signal()
-	}
-}
-
-// maintain finishes the runs whose publication was interrupted, and removes the runs that cannot be published any more.
-// If isStageLost is set, that holds for all runs. The caller holds workMu, or is opening the inbox.
-func (rs *runStore) maintain(isStageLost bool) error {
-	if !isStageLost {
-		if err := rs.finishInterrupted(); err != nil {
-			return err
-		}
-	}
-	b := &runBatch{runs: rs}
-	err := eachRecord(rs.ledger(), bucketRuns, "", func(_ string, r runRecord) error {
-		v, err := rs.verdictOf(r.Run)
-		isExpired := rs.in.cfg.seams.now().Sub(r.At) > runAge
-		switch {
-		case err != nil:
-			return err
-		case v != runWanted:
-		case isExpired || isStageLost:
-			rs.in.log.Warn("removed the results of an incomplete run", "input", r.Run.JobPath(), "results", r.Held, "expected", r.Run.Results,
-				"remedy", "if the job was not cancelled, retry or resend it")
-		default:
-			return nil
-		}
-		return b.discard(r.Run)
-	})
-	if err != nil {
-		return err
-	}
-	_, err = rs.refresh()
-	return err
-}
-
-// finishInterrupted repeats R4 and R5 for the runs that have passed R3. It returns only errors that concern the whole inbox.
-func (rs *runStore) finishInterrupted() error {
-	b := &runBatch{runs: rs}
-	logged := rs.failures
-	rs.failures = map[runKey]string{}
-	return eachRecord(rs.ledger(), bucketRuns, "", func(key string, r runRecord) error {
-		if !r.IsPublishing {
-			return nil
-		}
-		if v, err := rs.verdictOf(r.Run); err != nil || v != runWanted {
-			return err
-		}
-		err := b.finishAlone(r.Run)
-		if err == nil || errors.Is(err, spool.ErrInDoubt) {
-			return err
-		}
-		rs.failures[runKey(key)] = err.Error()
-		if logged[runKey(key)] != err.Error() {
-			rs.in.log.Warn("only some results of a run are published; the inbox keeps trying", "input", r.Run.JobPath(), "err", err)
-		}
-		return nil
-	})
-}
-
-// removeUnlessHeld removes an entry of stage/ unless it is a result of a recorded run. Any other entry has had no receipt,
-// or its job cannot end without another run.
-func (rs *runStore) removeUnlessHeld(entry string) error {
-	_, isHeld, err := getRecord[runRecord](rs.ledger(), bucketRuns, string(runKeyOfHeld(entry)))
-	if err != nil || isHeld {
-		return err
-	}
-	return disk.RemoveIfExists(rs.in.dirs.stage, entry)
-}
-
-// hasResult reports whether any item of a group takes the steps of a run.
-func hasResult(group []*staging) bool {
-	return slices.ContainsFunc(group, func(s *staging) bool { return s.isOfRun })
 }

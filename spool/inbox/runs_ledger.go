@@ -2,24 +2,22 @@ package inbox
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
-// The buckets of the option results. Each is created with its first entry. The
-// package comment describes their keys.
+// The buckets of runs. Each is created with its first entry. The package comment describes their keys.
 var (
 	bucketRuns    = []byte("runs")    // runRecord
 	bucketHeld    = []byte("held")    // heldRecord
@@ -33,17 +31,12 @@ const (
 	heldPrefix = "held."
 	// chunkRecords is the number of records that are read or written at a time. It bounds the memory for a run of any size.
 	chunkRecords = 1024
-	// jobKeyBytes is the length of a jobKey.
+	// jobKeyBytes is the length of the key of a job.
 	jobKeyBytes = 2 * len(spool.Trunk)
 )
 
-// jobKey identifies a job across its versions. It begins with the id of the job's input.
-func jobKey(run spool.Run) string { return string(run.Owner()) + string(run.Branch) }
-
-// runKey identifies a run. It begins with the jobKey.
+// runKey identifies a run. It begins with the key of its job, which begins with [spool.Run.Owner].
 type runKey string
-
-func runKeyOf(run spool.Run) runKey { return runKey(jobKey(run) + run.ID) }
 
 // heldName returns the name in stage/ of the run's result with the given path.
 func (k runKey) heldName(path string) string {
@@ -58,13 +51,16 @@ func runKeyOfHeld(entry string) runKey {
 
 // runRecord describes a run that is not completely published.
 type runRecord struct {
-	Run   spool.Run `json:"run"`
+	runPlan
 	Held  int       `json:"held"`            // the results that have arrived, without the last
 	Moved int       `json:"moved,omitempty"` // the results that are published
-	Bytes int64     `json:"bytes"`
-	At    time.Time `json:"at"` // when the latest result arrived
+	At    time.Time `json:"at"`              // when the latest result arrived
 	// IsPublishing is set from R3 on. A result without a stage file is then in the inbox.
 	IsPublishing bool `json:"publishing,omitempty"`
+	// Rejection is the final error of one of the results, or "".
+	Rejection string `json:"rejection,omitempty"`
+	// IsDiscarded is set if the results are gone. The record then only rejects further results.
+	IsDiscarded bool `json:"discarded,omitempty"`
 }
 
 // completes reports whether only the last result of a run is missing.
@@ -92,6 +88,12 @@ type inputRecord struct {
 	First   spool.Input   `json:"first"`
 	Pool    string        `json:"pool"`
 	At      time.Time     `json:"at"`
+	// Version 0.12.0 stored none of the next fields. Place is the latest placement that was not zero.
+	Root     spool.InputID  `json:"root,omitempty"`
+	IsCopied bool           `json:"copied,omitempty"`
+	Source   spool.NameSum  `json:"source,omitempty"`
+	Deleted  spool.PathSums `json:"deleted,omitempty"`
+	Place    placement      `json:"place,omitzero"`
 	// HasStale is set until the results of earlier versions are removed, also for the other jobs of a chain.
 	HasStale bool `json:"stale,omitempty"`
 }
@@ -117,48 +119,22 @@ func (r inputRecord) describeBeside(run spool.Run) string {
 
 // resultRecord describes a published result.
 type resultRecord struct {
-	Input   spool.InputID `json:"input"`
-	Branch  spool.Branch  `json:"branch"` // "" if only the file's tag is known
-	Run     string        `json:"run"`
-	Version spool.Version `json:"version"`
+	Input   spool.InputID `json:"input,omitempty"`
+	Branch  spool.Branch  `json:"branch,omitempty"` // "" if only the file's tag is known
+	Variant spool.Branch  `json:"variant,omitempty"`
+	Run     string        `json:"run,omitempty"`
+	Version spool.Version `json:"version,omitzero"`
 	Size    int64         `json:"size"`
-	MTime   time.Time     `json:"mtime"`
 	Digest  spool.Digest  `json:"sha256"`
+	// First takes the place of all other fields but Size and Digest in the record of a [FormerResult].
+	First spool.Input `json:"first,omitzero"`
 }
+
+func (r resultRecord) isAdopted() bool { return r.Input == "" }
 
 // outputKey returns the key that lists the result with the given path under its job.
-func (r resultRecord) outputKey(path string) string { return string(r.Input) + string(r.Branch) + path }
-
-// describes reports whether a file has the size and the time with which the result was published.
-func (r resultRecord) describes(st disk.Stat) bool {
-	return st.Size == r.Size && st.MTime.Equal(r.MTime)
-}
-
-// hasContent reports whether the file at a path still has the result's content. Programs that edit tags may keep the size
-// and the time, so it reads the file.
-func (r resultRecord) hasContent(root *disk.Tree, name string, st disk.Stat) (bool, error) {
-	if !st.Mode.IsRegular() || st.Size != r.Size {
-		return false, nil
-	}
-	f, err := root.Open(name)
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = f.Close() }() // nothing was written
-	h := sha256.New()
-	_, err = io.Copy(h, f)
-	return spool.Digest(h.Sum(nil)) == r.Digest, err
-}
-
-// isReplacedBy reports whether the result belongs to an earlier version of the run's input, or to the run's own job.
-func (r resultRecord) isReplacedBy(run spool.Run) bool {
-	if r.Input != run.Owner() {
-		return false
-	}
-	if order := r.Version.Compare(run.Version); order != 0 {
-		return order < 0
-	}
-	return r.Branch == run.Branch || r.Branch == ""
+func (r resultRecord) outputKey(path string) string {
+	return string(r.Input) + string(cmp.Or(r.Variant, r.Branch)) + path
 }
 
 // ledgerFault marks an error after which the inbox must recover. It returns nil for nil.
@@ -253,6 +229,19 @@ func (l *ledger) recordsFrom(bucket []byte, prefix, from string, n int) (records
 		return nil
 	})
 	return records, ledgerFault(err)
+}
+
+// pruneCursor goes through a bucket again and again, a few entries at a time.
+type pruneCursor struct{ last string }
+
+// next returns up to n entries.
+func (c *pruneCursor) next(l *ledger, bucket []byte, n int) ([]rawRecord, error) {
+	records, err := l.recordsFrom(bucket, "", c.last+"\x00", n)
+	c.last = "" // the next call starts over, unless there may be more entries
+	if n > 0 && len(records) == n {
+		c.last = records[n-1].key
+	}
+	return records, err
 }
 
 // eachChunk visits the entries that have a prefix, in the order of their keys. No transaction is open during a visit.

@@ -36,7 +36,7 @@ func newTestRun(input string, version uint64, text string, names ...string) test
 
 func runOfJob(origin spool.Origin, text string, names ...string) testRun {
 	seq := testRunSeq.Add(10_000)
-	run := spool.Run{Origin: origin, Pool: "videos", ID: fmt.Sprintf("%016x", seq), Results: len(names)}
+	run := spool.Run{Origin: origin, Pool: "videos", ID: fmt.Sprintf("%016x", seq), Results: len(names), IsRetained: true}
 	return testRun{run: run, text: text, names: names, seq: seq}
 }
 
@@ -239,7 +239,7 @@ func TestResultNeverTakesTheNameOfAnotherFile(t *testing.T) {
 	sameName := func(seq uint64) spool.Origin {
 		return spool.NewOrigin(spool.Arrival{Name: "scan.pdf", Position: spool.Position{Run: 1, Seq: seq}}, memberOwner, spool.ID{Seq: seq})
 	}
-	otherPool := newTestRun("film.mkv", 2, "new", "early", "film.mp4")
+	otherPool := newTestRun("film.mkv", 1, "new", "early", "film.mp4")
 	otherPool.run.Pool = "previews"
 	for what, c := range map[string]struct {
 		first, second testRun
@@ -253,6 +253,7 @@ func TestResultNeverTakesTheNameOfAnotherFile(t *testing.T) {
 			dir := t.TempDir()
 			in := mustInbox(t, dir, withResults, func(c *Config) { c.OnConflict = ConflictReplace })
 			c.first.mustSend(t, in)
+			c.second.run.IsRetained = false // the inbox then keeps the other results
 			last := len(c.second.names) - 1
 			for i := range last {
 				c.second.mustSend(t, in, i)
@@ -284,18 +285,6 @@ func TestOnlyReplaceOverwritesAFileThatIsNoResult(t *testing.T) {
 	mustClose(t, in)
 
 	r.mustSend(t, mustInbox(t, dir, withResults, func(c *Config) { c.OnConflict = ConflictReplace }))
-	wantTree(t, dir, "a.mp4=new")
-}
-
-func TestResultThatWasEditedInPlaceIsReplaced(t *testing.T) {
-	dir := t.TempDir()
-	if lacksTags(dir) || onWindows {
-		t.Skip("the file system has no extended attributes")
-	}
-	in := mustInbox(t, dir, withResults)
-	newTestRun("a.mov", 1, "old", "a.mp4").mustSend(t, in)
-	mustWrite(t, filepath.Join(dir, "a.mp4"), "with a title")
-	newTestRun("a.mov", 2, "new", "a.mp4").mustSend(t, in)
 	wantTree(t, dir, "a.mp4=new")
 }
 
@@ -331,7 +320,7 @@ func TestOrderedBatchEndsAtARejectedRun(t *testing.T) {
 }
 
 func TestSuffixFromTheWorkerIsRemoved(t *testing.T) {
-	for what, setting := range map[string]func(*Config){"results": withResults, "replace": func(c *Config) { c.OnConflict = ConflictReplace }} {
+	for what, setting := range map[string]func(*Config){"results": withResults, "replace": withReplace, "default": withSubdirectories} {
 		dir := t.TempDir()
 		a := newTestRun("a~1.mov", 1, "A", "a~1.mp4").arrival(0)
 		a.Name = "a~1~2.mp4"
@@ -392,23 +381,10 @@ func TestRunWithALostResultIsNotPublished(t *testing.T) {
 	in := mustInbox(t, dir, withResults)
 	r := newTestRun("a.mov", 1, "A", "1", "2", "3")
 	r.mustSend(t, in, 0, 1)
-	wantErr(t, "remove", os.Remove(filepath.Join(dir, relayDir, stageDir, runKeyOf(r.run).heldName("1"))), nil)
+	wantErr(t, "remove", os.Remove(filepath.Join(dir, relayDir, stageDir, runPlan{Run: r.run}.key().heldName("1"))), nil)
 	_, err := r.send(in, 2)
 	wantErr(t, "the last result", err, spool.ErrRunLost)
 	wantTree(t, dir, "")
-}
-
-func TestRunThatHasBegunSurvivesTheRemovalOfTheOption(t *testing.T) {
-	dir := t.TempDir()
-	in := mustInbox(t, dir, withResults)
-	r := newTestRun("a.mov", 1, "A", "1", "2")
-	r.mustSend(t, in, 0)
-	mustClose(t, in)
-	in = mustInbox(t, dir)
-	r.mustSend(t, in, 1)
-	newTestRun("a.mov", 2, "B", "2").mustSend(t, in)
-	wantTree(t, dir, "1=A 2=A 2~2=B")
-	want(t, "renamed", fmt.Sprint(in.Stats().RenamedResults, in.Stats().LastRenamed), "1 {a.mov 2~2}")
 }
 
 func TestMovedInboxKnowsItsResults(t *testing.T) {

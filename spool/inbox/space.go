@@ -56,7 +56,7 @@ func reserveOf(sp disk.Space, reserve int64) int64 {
 }
 
 // bookSpace books n bytes for a staging that has no booking. It returns ErrFull if they do not fit, even after abandoned
-// and small parts are removed. A settled part normally goes when its watermark is committed with the next file, but a
+// and small parts and idle runs are removed. A settled part normally goes when its watermark is committed with the next file, but a
 // full disk may have no space for that file.
 func (s *staging) bookSpace(n int64) (err error) {
 	in := s.in
@@ -66,6 +66,9 @@ func (s *staging) bookSpace(n int64) (err error) {
 		return nil
 	}
 	if removed := in.parts.dropIdle(true) + in.parts.dropSmall(); removed > 0 {
+		s.booked, err = in.space.book(in.dirs.stage, in.cfg.ReserveBytes, n)
+	}
+	for err != nil && in.runs.evict() {
 		s.booked, err = in.space.book(in.dirs.stage, in.cfg.ReserveBytes, n)
 	}
 	if err != nil {

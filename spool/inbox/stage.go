@@ -47,8 +47,8 @@ const (
 type staging struct {
 	in      *Inbox
 	arrival spool.Arrival
-	row     row  // only the item key is set until the content is complete
-	isOfRun bool // the item takes the steps R1 to R5 instead of S4 to S9
+	row     row         // only the item key is set until the content is complete
+	claims  *nameClaims // nil unless the item takes the steps of a run
 
 	f       disk.File // the stage file; nil after closing
 	hash    hash.Hash
@@ -417,8 +417,8 @@ func (s *staging) end() {
 	s.in.health.uploads.record(s.row.key, cmp.Or(s.failure, s.err))
 	s.in.health.inUse.record(s.row.publishedAs, s.failure, s.in.cfg.seams.now)
 	s.in.counts.receiving.Add(-1)
-	if s.isOfRun {
-		s.in.runs.senders.addUploads(s.row.key.id().Spool, -1)
+	if s.isOfRun() {
+		s.in.runs.senders.addUploads(s.row.key.id().Spool, s.claims.key(), -1)
 	}
 	s.in.index.release(s.row.key)
 	s.in.index.leave()

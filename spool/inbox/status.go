@@ -87,7 +87,7 @@ func (c *counts) addPublished(r row) {
 	if r.beside != "" {
 		c.firstBeside.CompareAndSwap(nil, &[2]string{r.path(), r.beside})
 	}
-	if run := r.provenance.Run; run != nil && (isRenamed || run.Name.Restore(r.name) != r.name) {
+	if run := r.provenance.Run; run != nil && isRenamed {
 		c.lastRenamed.Store(&RenamedResult{Input: run.JobPath(), PublishedAs: r.publishedAs})
 		c.renamedResults.Add(1)
 	}

@@ -13,8 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
-func withSubdirectories(c *Config) { c.Subdirectories = true }
-
 // mustTreeInbox opens an inbox that contains a directory, a file, and a symbolic link to a
 // directory outside. The test fails if anything is written outside.
 func mustTreeInbox(t *testing.T, change ...func(*Config)) (in *Inbox, dir string) {

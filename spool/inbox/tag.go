@@ -26,6 +26,8 @@ type tagStore struct {
 	ledger   *atomic.Pointer[ledger]
 	inLedger bool // the ledger holds the tags; see tagKey
 
+	hasRunner atomic.Bool // package each has served the inbox, so that any file may become a job
+
 	lastKey []byte // where changesFor continues its search for obsolete tags; guarded by publisher.workMu
 }
 
@@ -37,10 +39,13 @@ type tagStore struct {
 //	go test -run '^$' -bench TrackedBatch ./spool/inbox
 //
 // A shorter id would not make the tag fit, because the other lines need the space. Other inboxes
-// store only the id of an output, because that block would make batches of small files take a quarter longer.
+// store only the id of an output, because that block would make batches of small files take a quarter longer. For the
+// same reason, a tag that fits has the origin of a job only once package each serves the inbox.
 func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	tag := a.Hops
-	if (t.cfg.OnConflict == ConflictReplace && hasVersion(k, a)) || t.cfg.updates(k, a) {
+	isOrdered := (t.cfg.OnConflict == ConflictReplace && hasVersion(k, a)) || t.cfg.updates(k, a)
+	isWatched := a.Run != nil && !a.Run.IsAnonymous && t.cfg.watchesResults() && hasVersion(k, a)
+	if isOrdered || isWatched {
 		tag += newVersion(k, a).tagLines()
 	}
 	if t.cfg.AcknowledgeProcessed {
@@ -54,14 +59,18 @@ func (t *tagStore) tagOf(k itemKey, a spool.Arrival) string {
 	case t.cfg.AcknowledgeProcessed:
 		tag += spool.FileIDTag + string(k.fileID(a))
 	}
-	if a.Run != nil && (t.cfg.Results || t.cfg.OnConflict == ConflictReplace) {
+	if a.Run != nil && t.cfg.OnConflict == ConflictReplace {
 		tag += resultVersion{input: a.Run.Owner(), version: a.Run.Version}.tagLine()
 	}
 	if a.Run != nil {
 		tag += a.Run.PoolsLine()
 	}
 	if t.cfg.Worker {
-		tag += spool.WorkerTag + t.cfg.Cluster + k.originLine(a)
+		tag += spool.WorkerTag + t.cfg.Cluster
+	}
+	hasSpace := t.cfg.AcknowledgeProcessed || a.Run != nil || (isOrdered && a.Source != "")
+	if !t.inLedger && (hasSpace || t.hasRunner.Load()) {
+		tag += t.originLine(k, a)
 	}
 	if a.From != "" {
 		tag += spool.SenderTag + a.From
@@ -215,17 +224,45 @@ func (k itemKey) fileID(a spool.Arrival) spool.FileID {
 	return spool.NewFileID(append(identity, a.Name...))
 }
 
-// originLine returns the line of a worker's tag with the origin of a job, or "" if the sender states no order of its files.
-func (k itemKey) originLine(a spool.Arrival) string {
-	if a.Run != nil {
-		return a.Run.Onward(a.Name, k.id()).TagLine(a.Run.Name.Restore(a.Name), "")
+// detectRunner sets hasRunner.
+func (t *tagStore) detectRunner() {
+	if t.dirs == nil || t.hasRunner.Load() {
+		return
 	}
-	if k.kind != keyItem || a.Position.IsZero() {
+	if _, err := t.dirs.relay.Stat(eachDir); err == nil {
+		t.hasRunner.Store(true)
+	}
+}
+
+// originLine returns the line of a tag with the origin of a job, or "" if the item has none.
+func (t *tagStore) originLine(k itemKey, a spool.Arrival) string {
+	pool := t.cfg.Cluster
+	isResult := a.Run != nil && !a.Run.IsAnonymous
+	switch {
+	case k.kind != keyItem:
 		return ""
+	case t.cfg.Worker:
+		pool = "" // it has its own line
+	case pool == "" && isResult:
+		pool = a.Run.Pool
+	case pool == "":
+		return ""
+	}
+	if isResult {
+		return a.Run.Onward(a.Name, k.id()).TagLine(a.Name, pool)
 	}
 	id := k.beforeMove(a.IDSeed).id()
 	id.Spool = cmp.Or(a.StatedOutbox, id.Spool)
-	return spool.NewOrigin(a, ownerNameOf(a.Sender), id).TagLine(a.Name, "")
+	if statesPositions := a.Source != "" && !a.Position.IsZero(); !t.cfg.Worker && !statesPositions {
+		// Only some requests of such a sender have positions, so each delivery is a moved file of its own.
+		a.Position = spool.Position{Seq: id.Seq}
+		a.Source = ""
+		a.Confirmed = nil
+	}
+	if a.Position.IsZero() {
+		return ""
+	}
+	return spool.NewOrigin(a, ownerNameOf(a.Sender), id).TagLine(a.Name, pool)
 }
 
 // beforeMove returns k with the seq that the file had before an operator moved it to another queue.

@@ -23,7 +23,7 @@ import (
 // other files keep taking the path.
 var errOccupied = fmt.Errorf("other files keep taking its name: %w", spool.ErrInUse)
 
-// fingerprint is the line of a tag that identifies a copied file and its content. It is zero for a moved file, and in a tag
+// fingerprint is the line of a tag that identifies a copied file or a result, and its content. It is zero for a moved file, and in a tag
 // of version 0.12.0 or earlier.
 type fingerprint struct {
 	name    string // a hash of the name that the sender has stated; the file may have been renamed since
@@ -139,9 +139,6 @@ func (s *staging) examineAhead() {
 
 // update performs S6 for an update. It has the same results as renameOne.
 func (n *renamer) update(s *staging) (unpublished bool, err error) {
-	if s.row.isSuperseded { // recovery has found the row between the two steps of its S6
-		return true, errSuperseded
-	}
 	if err := n.in.layout.checkWindowsPath(s.row.publishedAs); err != nil { // an earlier file of the group may differ only in case
 		return true, err
 	}
@@ -175,7 +172,7 @@ func (n *renamer) update(s *staging) (unpublished bool, err error) {
 // moveUpdate is move for an update.
 func (n *renamer) moveUpdate(s *staging, replace bool) (unpublished bool, err error) {
 	hasSetAside := s.row.beside != "" && s.row.beside != s.row.publishedAs
-	return n.in.replacements.around(s, replace || hasSetAside, func() (bool, error) { return n.move(s, replace) })
+	return n.in.replacements.around(s, s.row.key.stageName(), replace || hasSetAside, func() (bool, error) { return n.move(s, replace) })
 }
 
 // mustYield reports whether an update takes a numbered name itself, given the result of examine. Only a tree renames the

@@ -61,7 +61,7 @@ func hasVersion(k itemKey, a spool.Arrival) bool { return k.kind == keyItem && !
 // newVersion returns the version of an arrival for which hasVersion holds. It has only the fields that tagLines needs.
 func newVersion(k itemKey, a spool.Arrival) version {
 	v := version{id: k.id(), mtime: a.MTime, position: a.Position, arrived: time.Now(), wins: a.Wins}
-	if a.IsCopied() && a.Digest != nil {
+	if (a.IsCopied() || a.Run != nil) && a.Digest != nil {
 		v.fingerprint = newFingerprint(a.Name, *a.Digest, a.Source)
 	}
 	return v
@@ -194,9 +194,6 @@ func (v version) isFromNodeOf(other version) bool {
 // published yet when the group is prepared. An unreadable file is replaced.
 func (t *tagStore) checkVersion(s *staging) error {
 	r := &s.row
-	if r.isSuperseded { // recovery has found the row between the two steps of its S6
-		return errSuperseded
-	}
 	tag, err := t.tagAt(t.dirs.root, r.publishedAs, r.publishedAs)
 	if err != nil {
 		return diskError(err)
@@ -317,9 +314,19 @@ func (c *comparison) digestAt(root *disk.Tree, path string, size int64) (_ spool
 	return c.digest, err == nil && now.Same(st)
 }
 
-// compareAhead reads the version that would supersede a large item, so that the publisher need not read it while other
+// compareAhead reads the files with which the publisher would compare an item, so that it need not read them while other
 // items wait.
 func (s *staging) compareAhead() {
+	if s.isOfRun() {
+		if s.claims.Run.IsCopied {
+			s.in.runs.adoptOnce()
+		}
+		if s.claims.Run.IsLast {
+			s.claims.readAhead(s.row)
+		}
+		return
+	}
+	s.in.singles.examineAhead(s)
 	if s.isUpdate {
 		s.examineAhead()
 	}
