@@ -122,7 +122,7 @@ func localInbox(cluster string, isForRoot bool) string {
 
 func shareRemedy(inbox, share string, isService bool) message.Text {
 	command := message.Run("each", message.Path(inbox)).With("--out", message.Path(share)).
-		With("--share").With("--subdirectories").With("--keep-empty")
+		With("--share").With("--subdirectories")
 	user := " as the node's user"
 	if isService {
 		command = command.With("--start").AsRoot()

@@ -122,14 +122,14 @@ func TestResendFromAnArchiveReplacesTheResultsOfAChain(t *testing.T) {
 	f.wantResult("talk-1.txt", "talk.mov final")
 }
 
-func TestWaitNamesTheOptionAfterAResultWasRenamed(t *testing.T) {
+func TestWaitReportsARenamedResult(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t)
 	f.startWorker(copyJob...)
 	f.submit("film.nfo")
 	f.mustRun("wait", "--processed")
 	f.submit("film.mkv")
-	f.wantOutput("wait --processed", "done on hub has renamed 1 result", "film~2.out, a result of film.mkv", "--collect done,results")
+	f.wantOutput("wait --processed", "done on hub has renamed 1 result", "film~2.out, a result of film.mkv")
 	f.wantOutput("trace film.mkv", "as film~2.out")
 }
 

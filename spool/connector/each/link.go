@@ -52,7 +52,11 @@ func (o *output) prepareLinks(in *input) (err error) {
 // The tag of a followed output has the tracking id. Recovery reads the id from there, and an outbox that archives such
 // a file copies it, so that the link count still drops.
 func (o *output) setTag(f disk.File, in *input, seed spool.IDSeed, target string) error {
-	tag := outputTag(in.tag, seed.TagLines()+o.statement.tagLine(target), o.followedID)
+	var seedLines string
+	if spool.IsWorkerFile(in.tag) {
+		seedLines = seed.TagLines()
+	}
+	tag := outputTag(in.tag, seedLines+o.statement.tagLine(target, o.followedID != ""), o.followedID)
 	if tag == f.Tag() {
 		return nil
 	}
@@ -68,12 +72,13 @@ func (o *output) setTag(f disk.File, in *input, seed spool.IDSeed, target string
 	return err
 }
 
-// outputTag returns the tag of an output. Every output inherits the flag of a possible duplicate. A worker's output also
-// inherits the hops, and gets the given lines. followedID is "" unless the output is followed.
-func outputTag(inputTag, workerLines string, followedID spool.TrackingID) (tag string) {
+// outputTag returns the tag of an output. Every output gets the given lines, and inherits the flag of a possible duplicate.
+// A worker's output also inherits the hops. followedID is "" unless the output is followed.
+func outputTag(inputTag, lines string, followedID spool.TrackingID) (tag string) {
 	if spool.IsWorkerFile(inputTag) {
-		tag = spool.HopsOf(inputTag) + workerLines
+		tag = spool.HopsOf(inputTag)
 	}
+	tag += lines
 	if followedID != "" {
 		tag += spool.TrackingTag + string(followedID)
 	}

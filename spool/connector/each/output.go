@@ -97,6 +97,7 @@ func (r *runner) createOutput(in *input) (*output, error) {
 		witnessMu:  &r.store.witnessMu,
 	}
 	out.statement = newStatement(in.tag, out.targetPath())
+	out.statement.isSplit = !out.isInNodeOutbox()
 	out.retryUntilDone = func(do func() error) bool { return retryOnOutbox(r, out, do) }
 	if r.cfg.HasResults {
 		out.content = &results{

@@ -18,7 +18,7 @@ func TestStatementMarksTheResultThatIsPublishedLast(t *testing.T) {
 		s.add(result)
 	}
 	for i, result := range results {
-		run := spool.RunOf(s.tagLine(result))
+		run := spool.RunOf(s.tagLine(result, true))
 		if isSent := i != 2 && i != 3; (run != nil) != isSent {
 			t.Fatalf("%s states %v", result, run)
 		}
@@ -33,9 +33,26 @@ func TestStatementUndoesTheSuffixOfTheInbox(t *testing.T) {
 	for _, confirmed := range []*spool.Tally{{}, nil} {
 		s := newStatement(jobTag("d/talk.mov", confirmed), "d/talk~2.mov")
 		s.add("d/talk~2-1.png") // a program has derived the name from its input
-		restored := spool.RunOf(s.tagLine("d/talk~2-1.png")).Name.Restore("d/talk~2-1.png")
+		restored := spool.RunOf(s.tagLine("d/talk~2-1.png", true)).Name.Restore("d/talk~2-1.png")
 		if s.senderStem != wanted || restored != "d/"+wanted+"-1.png" {
 			t.Errorf("{result} is %s and the result is %s, want %s", s.senderStem, restored, wanted)
+		}
+	}
+}
+
+func TestEveryOutputHasARunButOnlyAFollowedJobIsRetained(t *testing.T) {
+	for _, c := range []struct {
+		tag                    string
+		isFollowed, isRetained bool
+	}{{"", true, false}, {jobTag("a", nil), false, false}, {jobTag("a", nil), true, true}} {
+		s := newStatement(c.tag, "a")
+		s.add("1")
+		s.add("2")
+		whole := spool.RunOf(s.tagLine("1", c.isFollowed))
+		s.isSplit = true
+		split := spool.RunOf(s.tagLine("1", c.isFollowed))
+		if whole == nil || whole.Results != 2 || whole.IsRetained != c.isRetained || split.Results != 1 {
+			t.Errorf("%+v states %v, and outside an outbox %v", c, whole, split)
 		}
 	}
 }

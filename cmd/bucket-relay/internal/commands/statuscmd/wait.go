@@ -422,7 +422,7 @@ func (w *waiting) listRenamed(ctx context.Context) (all []renamedAt) {
 	}
 	for _, node := range nodes {
 		for _, s := range node.Spools {
-			if s.Inbox != nil && s.Inbox.RenamedResults.Files > 0 && !slices.Contains(s.Options, config.OptionResults) {
+			if s.Inbox != nil && s.Inbox.RenamedResults.Files > 0 {
 				all = append(all, renamedAt{Node: node.Name, Cluster: s.Inbox.Cluster, RenamedResults: s.Inbox.RenamedResults})
 			}
 		}
@@ -438,7 +438,5 @@ func printRenamed(out io.Writer, all []renamedAt) {
 		}
 		fmt.Fprintf(out, "\nthe inbox %s has renamed %s since its start, because the name was in use; the last is %s, a result of %s\n",
 			console.Printable(inbox), console.Count(int(r.Files), "result", "results"), console.Printable(r.PublishedAs), console.Printable(r.Input))
-		fmt.Fprintf(out, "to keep one current result for each input, run 'bucket-relay add --collect %s,%s' on that node\n",
-			console.Printable(r.Cluster), config.OptionResults)
 	}
 }
