@@ -154,8 +154,8 @@ var allowedImports = map[string][]string{
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/versions": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
-	"spool/connector/each": {
-		"=spool", "spool/disk", "spool/outbox/intake", "spool/connector", "=spool/connector/remote",
+	"spool/connector/each": { // a plain directory for results is opened as an inbox
+		"=spool", "=spool/inbox", "spool/disk", "spool/outbox/intake", "spool/connector", "=spool/connector/remote",
 		"spool/connector/remote/remotetest",
 	},
 	"spool/connector/fetch": {

@@ -97,7 +97,7 @@ func TestEachResultsOverwriteNothing(t *testing.T) {
 		put(t, v.stored, files{"a-00": "old"})
 		put(t, inbox, files{"a.csv": "12", "May/b.csv": "3"})
 		start(t, asAlice(t, "bucket-relay", "each", inbox, "--subdirectories", "--results", v.dir, "--", "split", "-d", "-b", "1", "{}", "{result}-"))
-		awaitFiles(t, v.stored, files{"a-00": "old", "a-00~2": "1", "a-01": "2", "May/b-00": "3"})
+		awaitFiles(t, v.stored, files{"a-00": "old", "a~2/a-00": "1", "a~2/a-01": "2", "May/b-00": "3"})
 		awaitFiles(t, inbox, nil)
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -173,8 +174,8 @@ func (r *runner) attempt(in *input) Result {
 // explainFailure returns Result.Why for a failed attempt.
 func (r *runner) explainFailure(cause error, lastLine string, log *command.Log) string {
 	why := cause.Error()
-	// The command may have seen no problem.
-	isExplained := errors.Is(cause, errInvalidResult) || errors.Is(cause, errFillsDisk) || errors.Is(cause, errLeftFiles)
+	unseenByCommand := []error{errInvalidResult, errFillsDisk, errLeftFiles, errNameTaken}
+	isExplained := slices.ContainsFunc(unseenByCommand, func(err error) bool { return errors.Is(cause, err) })
 	if lastLine != "" && !isExplained {
 		why += ": " + lastLine
 	}
@@ -343,6 +344,7 @@ const (
 	codeNoOutput      = "no-output"
 	codeInvalidResult = "invalid-result"
 	codeFillsDisk     = "fills-disk"
+	codeResultName    = "result-name-taken"
 	codeLeftFiles     = "left-files"
 )
 
@@ -363,6 +365,8 @@ func codeOf(end commandResult) string {
 		return codeInvalidResult
 	case errors.Is(end.err, errFillsDisk):
 		return codeFillsDisk
+	case errors.Is(end.err, errNameTaken):
+		return codeResultName
 	case errors.Is(end.err, errLeftFiles):
 		return codeLeftFiles
 	case end.code < 0:

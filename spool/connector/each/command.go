@@ -70,7 +70,7 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 		return verdictDone, end
 	case errors.Is(end.err, errNoOutput), errors.Is(end.err, errInvalidResult), errors.Is(end.err, errFillsDisk):
 		return verdictFailed, end
-	case errors.Is(end.err, spool.ErrName):
+	case errors.Is(end.err, spool.ErrName), errors.Is(end.err, errNameTaken), errors.Is(end.err, spool.ErrTooLarge):
 		return verdictRejected, end
 	}
 	end.err = fmt.Errorf("cannot store the command's output: %w", end.err)
@@ -135,7 +135,7 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error 
 	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty && !r.cfg.HasResults
 	switch {
 	case !isEmpty || keepsEmpty:
-		if err := r.publishOutput(in, out); err != nil {
+		if err := r.publish(in, out); err != nil {
 			return err
 		}
 	case r.cfg.Empty != EmptyDrop && !wasInputEmpty:
@@ -150,6 +150,22 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error 
 		r.unsent.add(p)
 	}
 	return nil
+}
+
+// publish publishes an output by the rules for its kind of input and of directory.
+func (r *runner) publish(in *input, out *output) error {
+	if out.isVersion() {
+		return r.publishVersion(in, out)
+	}
+	results, hasResults := out.content.(*results)
+	if hasSeveral := hasResults && results.collected.files > 1; hasSeveral && !out.isInNodeOutbox() {
+		r.placing.Lock()
+		defer r.placing.Unlock()
+		if err := results.numberTogether(); err != nil {
+			return err
+		}
+	}
+	return r.publishOutput(in, out)
 }
 
 // describeOutput sets the fields that say what an output has published.

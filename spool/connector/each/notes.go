@@ -161,6 +161,8 @@ func failureClass(code string) string {
 		return "invalid result"
 	case codeLeftFiles:
 		return "left files beside its input"
+	case codeResultName:
+		return "the name of a result is in use"
 	case codeFillsDisk:
 		return "filled the disk"
 	case codeResultFailed:

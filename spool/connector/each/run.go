@@ -48,6 +48,7 @@ type runner struct {
 	unsent    *unsentWatch
 	attempts  *attemptReporter
 	slots     slots
+	placing   sync.Mutex // held while a run chooses and takes its names in a directory that is no outbox
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered
