@@ -44,7 +44,7 @@ func (a Account) Bytes() (sent, total int64) {
 // directory counts once.
 type LeftOut struct {
 	// Kind is hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded,
-	// conflict, reserved, own, needs-tree or unmounted. Later versions may add kinds.
+	// result, conflict, reserved, own, needs-tree or unmounted. Later versions may add kinds.
 	Kind    string `json:"kind"`
 	Reason  string `json:"reason"` // human-readable; it continues a sentence that begins with one entry
 	Entries int    `json:"entries"`

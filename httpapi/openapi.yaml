@@ -2244,7 +2244,7 @@ components:
       type: object
       required: [kind, reason, entries]
       properties:
-        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded, conflict, reserved, own, needs-tree or unmounted. Later versions may add kinds.' }
+        kind: { type: string, description: 'Hidden, link, special, empty-directory, temporary, pattern, rules, system, done-file, skipped, discarded, result, conflict, reserved, own, needs-tree or unmounted. Later versions may add kinds.' }
         reason: { type: string, description: 'human-readable; it continues a sentence that begins with one entry' }
         entries: { type: integer }
         sample: { type: string, description: 'the path of one of the entries' }

@@ -188,6 +188,8 @@ func (n *Node) newInboxes() (err error) {
 		DropResults:    n.dropResults,
 		HeldJobs:       n.heldJobs,
 		Pause:          func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
+
+		AreResultsReplaced: func(ctx context.Context, dir string) bool { return n.outboxes.AreResultsReplaced(ctx, dir) },
 	})
 	return err
 }

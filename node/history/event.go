@@ -24,14 +24,14 @@ const (
 	SetAside  Kind = "set-aside" // became a dead letter
 	Retried   Kind = "retried"   // an operator retried the dead letter
 	Moved     Kind = "moved"     // moved to another queue or worker
-	Removed   Kind = "removed"   // an operator removed the file or its queue
+	Removed   Kind = "removed"   // an operator removed the file or its queue, or the job is outdated
 	Vanished  Kind = "vanished"  // disappeared from its queue for an unknown reason
 	Withdrawn Kind = "withdrawn" // deleted unread by a worker, because another worker has it
 
 	// The sender of a retained file has learned what the consumer did with it.
 	Processed Kind = "processed" // the consumer has finished with the file
 	Failed    Kind = "failed"    // the file is a dead letter at the collector; Reason says why
-	Discarded Kind = "discarded" // an operator removed that dead letter
+	Discarded Kind = "discarded" // an operator removed that dead letter, or the job is Superseded
 
 	missed  Kind = "missed"  // a gap from At to Until; Size counts its events, if they are known
 	resumed Kind = "resumed" // follows missed, so that the segment's period includes the whole gap
@@ -77,7 +77,8 @@ type Event struct {
 	// MTime is the modification time of a delivered or received file, from [Seconds]. It distinguishes a new file
 	// from a copy of an earlier file with the same content. Events of 0.5.0 lack it.
 	MTime int64 `json:"mtime,omitempty"`
-	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file.
+	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file, or that a
+	// newer version or a resend has ended a discarded job.
 	Superseded bool `json:"superseded,omitempty"`
 	// Winner is as in [spool.Receipt].
 	Winner string `json:"winner,omitempty"`

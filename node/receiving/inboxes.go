@@ -85,6 +85,8 @@ type Config struct {
 	DropResults func(context.Context, []spool.TrackingID) error
 	// HeldJobs, if not nil, counts the jobs of that collector whose results have reached no inbox. It must not block.
 	HeldJobs func() int
+	// AreResultsReplaced, if not nil, reports whether newer results replace older ones wherever an outbox sends them.
+	AreResultsReplaced func(ctx context.Context, outboxDir string) bool
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -181,6 +183,7 @@ func (in *Inboxes) Open(
 	if c.IsMirror() || c.Updates() {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)
 	}
+	handler = transfer.WithReplacement(handler, func(ctx context.Context) transfer.Replacement { return in.replacement(ctx, r) })
 	r.server = access.NewServer(context.Background(), handler, log)
 	for _, ln := range listeners {
 		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)},

@@ -123,12 +123,13 @@ func (o *Outboxes) CountFailed() (files int) {
 // DeadLetters implements deadletter.Source.
 func (f failedFiles) DeadLetters(selects outbox.DeadSelector) (stores []deadletter.Store) {
 	for _, r := range f.outboxes.dirs.roles() {
-		stores = append(stores, failedStore(r.name, r.uploader.FailedFiles(selects)))
+		stores = append(stores, failedStore(r, r.uploader.FailedFiles(selects)))
 	}
 	return stores
 }
 
-func failedStore(name string, files *delivery.FailedFiles) deadletter.Store {
+func failedStore(r *role, files *delivery.FailedFiles) deadletter.Store {
+	name := r.name
 	matching := func(match func(httpapi.DeadFile) bool) func(delivery.FailedFile) bool {
 		return func(f delivery.FailedFile) bool { return match(failedAsDead(name, f)) }
 	}
@@ -138,12 +139,22 @@ func failedStore(name string, files *delivery.FailedFiles) deadletter.Store {
 			return files.Each(ctx, func(f delivery.FailedFile) error { return visit(f.ID, failedAsDead(name, f)) })
 		},
 		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			r.scanBeforeRetry(ctx)
 			return failedProblem(files.Retry(ctx, matching(match)))
 		},
 		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
 			return failedProblem(files.Remove(ctx, matching(match)))
 		},
 		Notes: files.Notes,
+	}
+}
+
+// scanBeforeRetry lets a copied directory find the files that the operator has just corrected or deleted. It waits for at
+// most claimWait.
+func (r *role) scanBeforeRetry(ctx context.Context) {
+	hasFailures := slices.ContainsFunc(r.uploader.Status(), hasFailedFiles)
+	if r.copying != nil && hasFailures {
+		awaitClaims(ctx, []*role{r})
 	}
 }
 

@@ -81,6 +81,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	copies := copydir.NewCopies()
 	if c.Copy != "" {
 		settings.Observer = copies
+		settings.IsCopied = true
 	} else { // a copier syncs its copies before it queues them
 		settings.BootID = disk.BootID()
 	}
@@ -129,14 +130,21 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own.Rate = c.Rate
 	own.SendWindow = window
 	own.HasCentralWindow = c.HasCentralWindow
+	stated := &replacements{ask: links.Replacement, recent: map[link.Endpoint]statedReplacement{}}
+	own.SkipsOutdated = stated.skipsOutdated
+	inputs := copydir.NewInputs()
+	if c.Copy != "" {
+		own.Inputs = inputs
+	}
 	u := delivery.Open(own, ob, open, o.router.routesOf(c, table))
 	r := &role{cfg: c, name: c.Name, outbox: ob, uploader: u, links: links, tallies: tallies, rate: rate, log: log, monitor: monitor}
+	r.replacements = stated
 	r.mount, _ = mount.PointOf(c.Spool)
 	o.recordMounts(r)
 	r.sampleSpace()
 	r.sampleFetchers()
 	if c.Copy != "" {
-		r.copying = o.startCopying(r, copies, o.router.routesOf(c, table))
+		r.copying = o.startCopying(r, copies, inputs, o.router.routesOf(c, table))
 	}
 	return r, nil
 }
@@ -228,7 +236,7 @@ func (o *opener) checkArchive(c config.Uploader) error {
 }
 
 // startCopying does not access the copied directory, so a hung share delays neither the node nor the queued files.
-func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.Routes) *copying {
+func (o *opener) startCopying(r *role, copies *copydir.Copies, inputs *copydir.Inputs, routes delivery.Routes) *copying {
 	ctx, cancel := context.WithCancel(context.Background()) // a flush outlasts Outboxes.life
 	c := &copying{cancel: cancel}
 	c.Copier = copydir.New(copydir.Config{
@@ -242,6 +250,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		Logger:      r.log,
 		SendLast:    r.cfg.Markers(),
 		Copies:      copies,
+		Inputs:      inputs,
 		Origin:      mountOrigin,
 		MountPoint:  o.hostMountPoint,
 		MountsBelow: o.node.Mounts.Host().PointsBelow,
@@ -249,6 +258,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, routes delivery.R
 		TakeOver:    takeover{node: o.node, query: r.links.TakeOver, name: r.name, outbox: r.outbox.SpoolID(), log: r.log}.ask,
 		Verify:      takeover{node: o.node, query: r.links.TakeOver}.verify,
 
+		HasJobs:       r.uploader.HasJobs,
 		IsFirstDevice: o.node.IsFirstDevice,
 		FreeSlots:     func(cluster string) int { return r.uploader.FreeSlots(fsm.ClusterName(cluster)) },
 		EachFailedAtWorkers: func(cluster string, visit func(int64)) bool {

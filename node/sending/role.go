@@ -24,33 +24,34 @@ import (
 
 // role is one open outbox with its uploader and its connections to collectors.
 type role struct {
-	cfg        config.Uploader
-	name       string // display name; the configured name, with a suffix for a former outbox
-	mount      string // the mount point of its file system; empty if that is unknown
-	outbox     *outbox.Outbox
-	uploader   *delivery.Uploader
-	tallies    *copydir.Tallies // nil without a copied directory
-	copying    *copying         // nil unless a directory is copied into the outbox
-	links      *httplink.Pool
-	rate       *link.RateLimit // nil without a rate limit
-	log        *slog.Logger
-	monitor    *disk.Monitor
-	speed      speedometer
-	pace       jobPace
-	check      diskguard.Task
-	probe      diskguard.Task                  // examines the paths of a trace
-	hostErr    error                           // the result of checkHost; valid after responds has returned true
-	moved      time.Time                       // when its directory was replaced; zero unless that happened while it was open
-	former     bool                            // it drains a former directory, and follows that directory when it moves
-	space      atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
-	fetchers   atomic.Pointer[fetcherSample]   // nil before the first sample
-	fetchDead  atomic.Int64                    // the dead letters of the fetchers
-	swept      atomic.Uint64                   // files that were removed from the archive
-	sweepErr   atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
-	scanned    atomic.Bool                     // the last scan of a stopping node is complete
-	mustReopen atomic.Bool                     // see [outbox.Outbox.CanConvert]
-	unfinished atomic.Pointer[[]string]        // the hidden files that Flush waits for; nil before Flush
-	final      atomic.Pointer[Backlog]         // the files that stayed; nil until the outbox is closed
+	cfg          config.Uploader
+	name         string // display name; the configured name, with a suffix for a former outbox
+	mount        string // the mount point of its file system; empty if that is unknown
+	outbox       *outbox.Outbox
+	uploader     *delivery.Uploader
+	tallies      *copydir.Tallies // nil without a copied directory
+	copying      *copying         // nil unless a directory is copied into the outbox
+	links        *httplink.Pool
+	replacements *replacements
+	rate         *link.RateLimit // nil without a rate limit
+	log          *slog.Logger
+	monitor      *disk.Monitor
+	speed        speedometer
+	pace         jobPace
+	check        diskguard.Task
+	probe        diskguard.Task                  // examines the paths of a trace
+	hostErr      error                           // the result of checkHost; valid after responds has returned true
+	moved        time.Time                       // when its directory was replaced; zero unless that happened while it was open
+	former       bool                            // it drains a former directory, and follows that directory when it moves
+	space        atomic.Pointer[diskguard.Space] // free space of its disk; nil before the first sample
+	fetchers     atomic.Pointer[fetcherSample]   // nil before the first sample
+	fetchDead    atomic.Int64                    // the dead letters of the fetchers
+	swept        atomic.Uint64                   // files that were removed from the archive
+	sweepErr     atomic.Pointer[string]          // why the last sweep failed; nil if it succeeded
+	scanned      atomic.Bool                     // the last scan of a stopping node is complete
+	mustReopen   atomic.Bool                     // see [outbox.Outbox.CanConvert]
+	unfinished   atomic.Pointer[[]string]        // the hidden files that Flush waits for; nil before Flush
+	final        atomic.Pointer[Backlog]         // the files that stayed; nil until the outbox is closed
 }
 
 // Close stops sending and closes the outbox. Claimed files stay queued for the next start. It logs
@@ -139,6 +140,7 @@ func (r *role) sampleSpace() { r.space.Store(new(diskguard.SpaceAt(r.path()))) }
 type drain struct {
 	role      *role
 	discarded int                 // by the outbox before the drain began
+	obsolete  int                 // likewise
 	found     *intake.Checkpoint  // of the outbox's own directory
 	queued    *outbox.Barrier     // nil until found is reached
 	copied    *copydir.Checkpoint // nil without a copied directory
@@ -161,7 +163,8 @@ func (r *role) beginDrain() *drain { return r.newDrain((*copydir.Copier).NewChec
 func (r *role) beginSettledDrain() *drain { return r.newDrain((*copydir.Copier).NewSettledCheckpoint) }
 
 func (r *role) newDrain(newCheckpoint func(*copydir.Copier) *copydir.Checkpoint) *drain {
-	d := &drain{role: r, discarded: r.outbox.Stats().Discarded, found: r.outbox.NewCheckpoint()}
+	st := r.outbox.Stats()
+	d := &drain{role: r, discarded: st.Discarded, obsolete: st.Obsolete, found: r.outbox.NewCheckpoint()}
 	if r.copying != nil {
 		d.copied = newCheckpoint(r.copying.Copier)
 	}
@@ -183,6 +186,9 @@ func (d *drain) state() drainState {
 	s.lost += d.role.outbox.Stats().Discarded - d.discarded
 	return s
 }
+
+// isOvertaken reports whether a file has left in favor of a newer version, which the drain may not follow.
+func (d *drain) isOvertaken() bool { return d.role.outbox.Stats().Obsolete != d.obsolete }
 
 // guessed is [intake.Checkpoint.Guessed] for the directory in which the producer puts its files.
 func (d *drain) guessed() map[intake.Reason]intake.Count {

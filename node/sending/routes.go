@@ -120,7 +120,7 @@ func (rt *Router) currentRoutesOf(c config.Uploader) delivery.Routes {
 func (rt *Router) routesOf(c config.Uploader, table fsm.Table) delivery.Routes {
 	routes := delivery.Routes{
 		Rules:     outboxRules{c.Nexthop, c.Name},
-		MaySplit:  !c.Nexthop.RoutesAlike(),
+		MaySplit:  !c.Nexthop.RoutesAlike() || selectionOf(c).HasFilters(),
 		Selection: selectionOf(c),
 		Table:     table.WithoutPartial(),
 		Pools:     rt.pools.list(),

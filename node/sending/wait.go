@@ -225,6 +225,9 @@ func (w *waiter) restartDrain(r *role) {
 // describeOpen judges a drain by a later status, which shows the dead letters among its files. It returns that status.
 func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	isRetried := w.followRetry(v.role)
+	if d := w.drains[v.role]; d.isOvertaken() && d.state().lost == 0 {
+		w.restartDrain(v.role)
+	}
 	d := w.drains[v.role]
 	check := w.rechecks[v.role]
 	isRechecked := check.advance(d.state())
@@ -252,6 +255,7 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	case s.Copy != nil && s.Copy.IsEmpty:
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = "it has become empty"
+	case d.isOvertaken(): // the next poll restarts the drain
 	case !isRetried:
 		out.Reason = "it is trying a file for a directory that an inbox could not write to"
 	case !isRechecked && !check.isOverdue():

@@ -26,9 +26,12 @@ type absences struct {
 	dir     *sourceDir
 	backlog *backlog
 	copies  *Copies
+	inputs  *Inputs
 	missed  *missedFiles
 	torn    tornFiles
 	onGone  func(ledger.Record) // is called before the record's state changes
+
+	hasNewDeletions bool // since inputs has read the log
 }
 
 // applyPass applies a complete pass to the records.
@@ -44,6 +47,7 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 		return err
 	}
 	var expired, gone []ledger.Sum
+	mayHaveResults := a.inputs.isIndexed(a.ledger) // a deleted file then keeps its record, so that a job can name it
 	a.missed.count.N = 0
 	a.torn.forgetUnlisted(a.ledger.Records())
 	for r := range a.ledger.Records().All {
@@ -55,7 +59,7 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 		mayBeRecreated := !r.State().IsCurrent() && !r.IsMissed // isRecreated still needs the absence
 		isLacking := r.IsMissed || r.IsUnqueued()               // a file that only a refill needs is not missed
 		mayBlockMarker := isLacking && len(a.dir.cfg.SendLast) > 0
-		isForgettable := a.dir.mayForget(r) && !mayBlockMarker
+		isForgettable := a.dir.mayForget(r) && !mayBlockMarker && !mayHaveResults
 		hasReturned := wasListed && r.AbsentAt != 0 && !a.dir.isForgotten(r)
 		switch {
 		case hasReturned && !mayBeRecreated:
@@ -67,6 +71,7 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 			gone = append(gone, r.Key)
 		case r.AbsentAt == 0:
 			a.ledger.Vanish(r.Key)
+			a.hasNewDeletions = true
 		case absence >= keepAbsent && !r.IsSkipped: // a skipped file may be in a part of the tree that is not copied yet
 			expired = append(expired, r.Key)
 		}
@@ -75,7 +80,26 @@ func (a *absences) applyPass(ctx context.Context, pass passResult) error {
 		}
 	}
 	a.ledger.Records().EndPass()
-	return a.forget(append(gone, expired[min(len(expired), maxAbsent):]...))
+	if err := a.forget(append(gone, expired[min(len(expired), maxAbsent):]...)); err != nil {
+		return err
+	}
+	if !mayHaveResults || !a.hasNewDeletions {
+		return nil
+	}
+	a.hasNewDeletions = false
+	return a.inputs.index(ctx, a.ledger)
+}
+
+// recordPredecessors is called for a new version. It records the deletions of the files with the same stem, which a pass
+// would find too late for the version's job.
+func (a *absences) recordPredecessors(name string) {
+	for _, other := range a.inputs.addVersion(name) {
+		r := a.ledger.Record(ledger.SumOf(other))
+		isThoughtPresent := r.Exists() && r.AbsentAt == 0 && !r.IsUnqueued()
+		if isThoughtPresent && !r.IsDirectory() && a.dir.lacks(other) {
+			a.recordVanished(other, r.Key, false)
+		}
+	}
 }
 
 // forget removes records, and commits.
@@ -170,6 +194,7 @@ func (a *absences) recordVanished(name string, key ledger.Sum, isFirstCopy bool)
 	r := a.ledger.Record(key)
 	a.markGone(r)
 	a.ledger.Vanish(key)
+	a.hasNewDeletions = true
 	if isFirstCopy && !r.IsMissed && !r.IsDirectory() {
 		a.ledger.Miss(key)
 		a.missed.add(name)

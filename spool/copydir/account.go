@@ -37,6 +37,7 @@ type Account struct {
 	Failed     Amount // a copy is a dead letter
 	Skipped    Amount // at set-up
 	Unaccepted Amount // by a target that does not accept a tree
+	OwnResults Amount // of a pool that would otherwise get them
 	Discarded  Amount // a copy has left the outbox without a receipt
 	Lost       Amount // an inbox has kept the version of another outbox
 	// Directories counts the directories of a tree among Delivered, ToGo and Failed.
@@ -46,7 +47,7 @@ type Account struct {
 // recordedAccount counts the records as if the outbox had no copies. It needs no walk.
 func recordedAccount(records *ledger.Records) Account {
 	var a Account
-	for _, state := range []ledger.State{ledger.Unqueued, ledger.Discarded, ledger.Unaccepted, ledger.Skipped, ledger.Copied} {
+	for _, state := range []ledger.State{ledger.Unqueued, ledger.Discarded, ledger.Unaccepted, ledger.OwnResult, ledger.Skipped, ledger.Copied} {
 		column := a.columnOf(state)
 		total := records.Total(state)
 		*column = Amount{Files: total.Files, Bytes: total.Bytes}
@@ -66,6 +67,8 @@ func (a *Account) columnOf(state ledger.State) *Amount {
 		return &a.Discarded
 	case ledger.Unaccepted:
 		return &a.Unaccepted
+	case ledger.OwnResult:
+		return &a.OwnResults
 	case ledger.Skipped:
 		return &a.Skipped
 	case ledger.Copied:

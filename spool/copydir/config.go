@@ -21,6 +21,10 @@ type Config struct {
 	Outbox *outbox.Outbox
 	// Copies is the observer of Outbox.
 	Copies *Copies
+	// Inputs answers the uploader's questions about the originals. It may be nil.
+	Inputs *Inputs
+	// HasJobs reports whether some target is known to treat its files as jobs. It must not block, and may be nil.
+	HasJobs func() bool
 	// IsFormerID reports whether Outbox had an id before [outbox.RenewID], which keeps the queues. It may be nil.
 	IsFormerID func(id string) bool
 	// IsFirstDevice asks the network whether no other machine has run under the node's name. It may be nil.

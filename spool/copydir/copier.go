@@ -69,6 +69,9 @@ type requests struct {
 // New returns a Copier, which does nothing until Run is called.
 func New(cfg Config, routes Routes) *Copier {
 	cfg.Intake = cfg.Intake.Defaults()
+	if cfg.Inputs == nil {
+		cfg.Inputs = NewInputs()
+	}
 	c := &Copier{
 		cfg:     cfg,
 		wake:    make(chan struct{}, 1),
@@ -247,10 +250,8 @@ func (c *Copier) Run(ctx context.Context) {
 
 // step does a bounded amount of each kind of work, and reports whether more is due.
 func (c *Copier) step(ctx context.Context) (more bool, err error) {
-	if c.ledger == nil {
-		if err := c.recover(ctx); err != nil {
-			return false, err
-		}
+	if err := c.load(ctx); err != nil {
+		return false, err
 	}
 	if err := c.cfg.Copies.finishDiscards(c.store.Parent, c.ledger); err != nil {
 		return false, err
@@ -287,6 +288,17 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 	return more || c.pipeline.reads.isBusy() || len(c.dueFeeds()) > 0, nil
 }
 
+// load loads the log if necessary. It does not access the copied directory, which may hang.
+func (c *Copier) load(ctx context.Context) error {
+	defer c.cfg.Inputs.markLoaded()
+	if c.ledger == nil {
+		if err := c.recover(ctx); err != nil {
+			return err
+		}
+	}
+	return c.indexInputs(ctx)
+}
+
 // applyRequests brings the checkpoints, the finder and the feeds up to date with the calls of other goroutines.
 func (c *Copier) applyRequests(ctx context.Context) error {
 	asked := c.takeRequests()
@@ -296,6 +308,9 @@ func (c *Copier) applyRequests(ctx context.Context) error {
 	}
 	c.dir.schedule(asked, asked.routes != c.feeds.routes)
 	if err := c.pipeline.updater.update(ctx, asked); err != nil {
+		return err
+	}
+	if err := c.indexInputs(ctx); err != nil { // the routes may have a new pool
 		return err
 	}
 	return c.backlog.recount(ctx, c.ledger, c.feeds.isDue) // the first step must not read a large file with an empty count

@@ -5,8 +5,10 @@ import (
 	"maps"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -27,6 +29,27 @@ func (o *readOutcomes) recordRead(name string, r ledger.Record, digest ledger.Su
 		return r
 	}
 	return o.ledger.FinishRead(r.Key, digest)
+}
+
+// omitMakers returns the targets of a version without the pools whose result it is, and the changed record. Such a pool
+// would process its own results for ever if they are collected in the copied directory.
+func (o *readOutcomes) omitMakers(name string, r ledger.Record, tag string, targets []string) (ledger.Record, []string) {
+	if tag == "" {
+		return r, targets
+	}
+	var pools, others []string
+	for _, target := range targets {
+		if cluster, _, _ := outbox.CutQueueName(target); spool.IsResultOf(tag, cluster) {
+			pools = append(pools, unassignedQueueOf(target))
+		} else {
+			others = append(others, target)
+		}
+	}
+	if len(pools) == 0 {
+		return r, targets
+	}
+	o.dir.sampleOwnResult(name)
+	return o.ledger.FindResult(r.Key, pools), others
 }
 
 // recordUnchanged is called for a file that is still its recorded version.

@@ -190,6 +190,7 @@ func (c *Copier) newPipeline() *pipeline {
 		dir:     c.dir,
 		backlog: &c.backlog,
 		copies:  c.cfg.Copies,
+		inputs:  c.cfg.Inputs,
 		missed:  &c.missed,
 		torn:    c.torn,
 		onGone:  c.checkpoints.countLoss,

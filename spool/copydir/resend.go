@@ -56,7 +56,7 @@ func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name str
 	return s.ledger.Commit()
 }
 
-// resendTargets omits the targets that have yet to get the entry itself.
+// resendTargets omits the targets that have yet to get the entry itself, and the pools whose result it is.
 func (s *feedSet) resendTargets(only string, e ledger.Entry, r ledger.Record) []string {
 	targets := []string{only}
 	if only == "" {
@@ -64,6 +64,7 @@ func (s *feedSet) resendTargets(only string, e ledger.Entry, r ledger.Record) []
 	}
 	return slices.DeleteFunc(targets, func(target string) bool {
 		f := s.ledger.Feed(target, e.Lane)
-		return f != nil && f.Wants(e, nil)
+		isDue := f != nil && f.Wants(e, nil)
+		return isDue || r.ResultOf().Has(unassignedQueueOf(target))
 	})
 }

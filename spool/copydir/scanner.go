@@ -106,6 +106,7 @@ func (s *scanner) examine(ctx context.Context, f *intake.File) error {
 func (s *scanner) addVersion(f *intake.File, old ledger.Record, seen ledger.Sighting) {
 	e := ledger.Entry{Name: f.Name, To: queuesOf(f.To), Lane: s.laneOf(f, old), IsLater: s.cfg.Intake.Tree && old.IsRead}
 	seq := s.ledger.AddVersion(s.doubts.annotate(e, f, old), seen)
+	s.absences.recordPredecessors(f.Name)
 	s.history.recordChange(old, f.Stat.Size)
 	s.onVersion(old, seq)
 	s.signals.repeatFor(f)

@@ -55,11 +55,11 @@ type sourceDir struct {
 }
 
 type passResult struct {
-	entries            int
-	newest             time.Time // the latest change of a file
-	hasUnreadDir       bool      // a subdirectory was unreadable, or subdirectories are off
-	skipped, discarded string    // examples for the account
-	unaccepted         string    // likewise
+	entries               int
+	newest                time.Time // the latest change of a file
+	hasUnreadDir          bool      // a subdirectory was unreadable, or subdirectories are off
+	skipped, discarded    string    // examples for the account
+	unaccepted, ownResult string    // likewise
 }
 
 // newSourceDir takes ownership of opened.
@@ -187,6 +187,8 @@ func (d *sourceDir) Has(name string, st disk.Stat) bool {
 		d.pass.discarded = firstName(d.pass.discarded, name)
 	case !r.Unaccepted().IsEmpty():
 		d.pass.unaccepted = firstName(d.pass.unaccepted, name)
+	case !r.ResultOf().IsEmpty():
+		d.pass.ownResult = firstName(d.pass.ownResult, name)
 	case r.IsSkipped:
 		d.pass.skipped = firstName(d.pass.skipped, name)
 	}
@@ -247,6 +249,12 @@ func (d *sourceDir) updateOrigin(guard mountGuard, pass passResult) (err error) 
 func (d *sourceDir) sampleUnaccepted(name string) {
 	d.pass.unaccepted = cmp.Or(d.pass.unaccepted, name)
 	d.last.unaccepted = cmp.Or(d.last.unaccepted, name)
+}
+
+// sampleOwnResult is like sampleUnaccepted.
+func (d *sourceDir) sampleOwnResult(name string) {
+	d.pass.ownResult = cmp.Or(d.pass.ownResult, name)
+	d.last.ownResult = cmp.Or(d.last.ownResult, name)
 }
 
 // awaitComparison keeps a large ready file until largeReads has read it.

@@ -77,7 +77,11 @@ func (s *staging) add(ctx context.Context, e ledger.Entry, r ledger.Record, targ
 		return disk.RemoveIfExists(s.store.Stage, name)
 	}
 	r = s.outcomes.recordRead(e.Name, r, read.digest)
-	targets = ledger.NewTargetSet(targets).List()
+	r, targets = s.outcomes.omitMakers(e.Name, r, read.tag, ledger.NewTargetSet(targets).List())
+	if len(targets) == 0 {
+		s.bytes += r.Size
+		return disk.RemoveIfExists(s.store.Stage, name)
+	}
 	s.buffers.add(targets, r.Size)
 	now, err := s.withholding.withhold(name, e, r, read, targets)
 	if err != nil {
@@ -194,6 +198,7 @@ type content struct {
 	digest  ledger.Sum
 	prefix  ledger.Sum // the digest of as many bytes as the previous version had; zero if that is unknown
 	changed time.Time  // of the original; only copyWriter.write sets it
+	tag     string     // likewise
 }
 
 // stagedWriter receives the content of a file from Source.Read.
@@ -311,6 +316,7 @@ func (c *copyWriter) write(ctx context.Context, e ledger.Entry, r ledger.Record,
 		return read, err
 	}
 	read.changed = w.changed
+	read.tag = w.tag
 	if r.IsRead && read.digest != r.Digest {
 		return read, errOtherContent
 	}

@@ -142,6 +142,7 @@ func (c *Copier) Status() Status {
 	v.Unaccepting = v.records.UnacceptingTargets()
 	for why, count := range map[intake.Reason]intake.Count{
 		Unaccepted:      {N: v.Account.Unaccepted.Files, Sample: v.last.unaccepted},
+		reasonOwnResult: {N: v.Account.OwnResults.Files, Sample: v.last.ownResult},
 		reasonSkipped:   {N: v.Account.Skipped.Files, Sample: v.last.skipped},
 		reasonDiscarded: {N: v.Account.Discarded.Files, Sample: v.last.discarded},
 	} {
@@ -167,11 +168,15 @@ func (c *Copier) Status() Status {
 // CodeDiscarded is the code of a file whose copy has left the outbox without a receipt.
 const CodeDiscarded intake.Code = "discarded"
 
+// CodeOwnResult is the code of a file that is not sent to a pool, because it is a result of that pool.
+const CodeOwnResult intake.Code = "result"
+
 // The reasons that Waiting adds to the reasons of package intake.
 var (
 	reasonBacklog    = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
 	reasonSkipped    = intake.Reason{Kind: intake.Intended, Code: "skipped", Text: "existed when the directory was set up, and was skipped"}
 	reasonDiscarded  = intake.Reason{Kind: intake.Intended, Code: CodeDiscarded, Text: "was removed from a queue or from the dead letters, or cancelled; a resend to all inboxes sends it"}
+	reasonOwnResult  = intake.Reason{Kind: intake.Intended, Code: CodeOwnResult, Text: "is a result, and is not sent back to the pool that has made it"}
 	reasonUnwritable = intake.Reason{Kind: intake.Intended, Text: "waits for a directory that an inbox cannot write to; it follows the dead letters of that directory after the repair"}
 	reasonMissed     = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}
 )
@@ -200,6 +205,8 @@ func (c *Copier) Waiting(ctx context.Context, matches func(name string) bool, li
 				found[e.Name] = reasonDiscarded
 			case !r.Unaccepted().IsEmpty():
 				found[e.Name] = Unaccepted
+			case !r.ResultOf().IsEmpty():
+				found[e.Name] = reasonOwnResult
 			case r.IsSkipped:
 				found[e.Name] = reasonSkipped
 			case !c.cfg.Copies.isQueued(r.Key):

@@ -206,9 +206,13 @@ func (w *verifyWalk) examine(e disk.Entry) (*comparedFile, error) {
 	f.record = r
 	f.lastChange = w.modes.lastChange(r)
 	for _, unassigned := range queuesOf(routed.To) {
-		f.targets = append(f.targets, w.routes.Targets[unassigned]...)
+		if !isRecorded || !r.ResultOf().Has(unassigned) {
+			f.targets = append(f.targets, w.routes.Targets[unassigned]...)
+		}
 	}
 	switch {
+	case len(f.targets) == 0 && isRecorded && !r.ResultOf().IsEmpty():
+		return nil, nil
 	case len(f.targets) > 0:
 		w.selectTargets(f)
 		return f, nil

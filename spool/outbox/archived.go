@@ -42,6 +42,7 @@ type Archived struct {
 	Approximate bool
 
 	position   fileKey            // zero if it is unknown
+	run        uint64             // the number of the run of position, or 0
 	queueLinks []pendingQueueLink // of an unarchived file
 	modified   time.Time
 	version    time.Time // orders the files of one name: the time of the claim, or else the modification time

@@ -96,6 +96,7 @@ func (cl *claimer) newRequeueBatch(q *Queue) *claimBatch {
 				for _, it := range f.items {
 					it.queue.withhold(it) // so that the Observer does not miss the file
 				}
+				cl.successors.countIfHeld(f.sourceItem, len(f.items)-1)
 				q.forget(f.sourceItem)
 			}
 			return nil
@@ -112,6 +113,13 @@ func (c *claimBatch) add(from disk.Dir, it Item, id spool.ID, to []intake.Recipi
 		fromName:   it.fileName(),
 		sourceItem: it,
 	})
+}
+
+// enqueueSuccessors is enqueue for copied or resent files, which make the earlier files of their inputs outdated.
+func (cl *claimer) enqueueSuccessors(c *claimBatch, recordOf func(*claim) positionRecord) error {
+	cl.successors.announce(c.files, recordOf)
+	defer cl.successors.signalIfAny()
+	return cl.enqueue(c)
 }
 
 // enqueue moves a batch into its queues. The caller must hold mu, and no earlier batch may be

@@ -29,6 +29,7 @@ type claimer struct {
 	bodies                 *bodyStore
 	reserve                *reserve
 	writers                *writers
+	successors             *successors
 	turnover               *turnover
 	inProgress             atomic.Int64 // files that are being claimed from the outbox
 

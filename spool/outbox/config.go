@@ -28,6 +28,8 @@ type Config struct {
 	// BootID is the result of [disk.BootID]. If the outbox was open when an earlier boot ended, [File.Verify] rejects the
 	// files that may have lost content. "" disables the search for them.
 	BootID string
+	// IsCopied says that the files of [Outbox.Enqueue] with one name are versions of one file; see [Item.IsOutdated].
+	IsCopied bool
 	// Observer may be nil. Otherwise Open reads all queues, to report the files of earlier runs to it.
 	Observer Observer
 	// Logger receives log records. If it is nil, they are discarded.

@@ -22,6 +22,9 @@
 //	    positions/                        the first ids of moved and resent files; see position.go
 //	    first-ids/                        the ids that files had at a worker before `queue move`; see jobrecords.go
 //	    jobs/, deletions/                 the failures of jobs, and what workers must delete; see jobrecords.go
+//	    retries/                          the numbers of an operator's retries of jobs; see retries.go
+//	    run-inboxes/                      the inbox that gets the results of a run; see runinboxes.go
+//	    successors/                       the claims that make other files outdated; see successors.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
 //	    moved/<queue>                     the same for the files that may have moved between workers
 //	    links/                            the witness; see relink.go

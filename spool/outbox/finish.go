@@ -294,7 +294,9 @@ func (rm *remover) removeLast(q *Queue, items []Item, disposals []disposal, errs
 // logOrder records the positions of the items that are about to be archived. A failure does not stop
 // deliveries: a resend reports that the order of these files is approximate.
 func (rm *remover) logOrder(to *archive, q *Queue, items []Item, disposals []disposal) {
-	if !rm.logsOrder.Load() || !slices.Contains(disposals, archiveContent) {
+	hasJobs := slices.ContainsFunc(items, func(it Item) bool { return it.retained }) // an earlier run may have got their receipts
+	needsPositions := hasJobs || rm.logsOrder.Load()
+	if !needsPositions || !slices.Contains(disposals, archiveContent) {
 		return
 	}
 	positions := rm.positions.open()
@@ -308,6 +310,9 @@ func (rm *remover) logOrder(to *archive, q *Queue, items []Item, disposals []dis
 				size:     it.Size,
 				mtime:    it.MTime,
 				name:     it.Name,
+			}
+			if !slices.Contains(to.order.runs, e.position.epoch) {
+				lines = to.order.appendNumbers(lines, []uint64{e.position.epoch})
 			}
 			lines = appendOrderLine(lines, e.String())
 		}

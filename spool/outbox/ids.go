@@ -1,12 +1,14 @@
 package outbox
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -173,6 +175,15 @@ func (s *idAllocator) before(a, b fileKey) bool {
 	return a.epoch < b.epoch
 }
 
+// isEarlier reports whether claim a has preceded claim b. The clock decides unless both runs have numbers.
+func (s *idAllocator) isEarlier(a, b fileKey) bool {
+	runA, runB := s.numbers[a.epoch], s.numbers[b.epoch]
+	if runA == 0 || runB == 0 || runA == runB {
+		return a.seq < b.seq
+	}
+	return runA < runB
+}
+
 // maxExtraAge is the amount by which a file's age may plausibly exceed Config.MaxAge. A greater age
 // means that the clock was wrong when the file was claimed.
 const maxExtraAge = 365 * 24 * time.Hour
@@ -273,13 +284,14 @@ func (q *Queue) lowestWaitingLocked() diskBacklog {
 }
 
 // epochsName is the file in .relay that lists the epochs of earlier runs, so that watermarks can
-// close those runs at the collectors. It has up to keptEpochs lines of each kind, oldest first:
+// close those runs at the collectors. It has two kinds of line:
 //
 //	1 <epoch, 16 hex digits> <CRC-32C of the two fields before it, 8 hex digits>
 //	2 <epoch> <number of the run, hex> <CRC-32C>
 //
-// The file is replaced atomically. Invalid lines are ignored. A lost line only makes collectors
-// keep their ledger entries longer, and order the versions of that run by time.
+// The last keptEpochs runs have both, oldest first. An older run keeps its number while any file waits, because the
+// number is part of that file's position. The file is replaced atomically. Invalid lines are ignored. A lost line only makes
+// collectors keep their ledger entries longer, and order the versions of that run by time.
 const (
 	epochsName = "epochs"
 	keptEpochs = 64
@@ -294,9 +306,15 @@ func (s *idAllocator) recordEpoch() {
 	s.epochMu.Lock()
 	defer s.epochMu.Unlock()
 	if !s.epochRecorded {
-		runs := lastEpochs(s.runs())
-		s.epochRecorded = disk.ReplaceFile(s.relay, epochsName, s.numbers.appendLines(formatEpochs(runs), runs), 0o640) == nil
+		text := s.numbers.appendLines(formatEpochs(lastEpochs(s.runs())))
+		s.epochRecorded = disk.ReplaceFile(s.relay, epochsName, text, 0o640) == nil
 	}
+}
+
+// forgetOldNumbers keeps only the numbers of the last runs. Only Open may call it, and only if no file waits.
+func (s *idAllocator) forgetOldNumbers() {
+	runs := s.runs()
+	maps.DeleteFunc(s.numbers, func(epoch, _ uint64) bool { return !slices.Contains(runs, epoch) })
 }
 
 func lastEpochs(epochs []uint64) []uint64 { return epochs[max(0, len(epochs)-keptEpochs):] }
@@ -311,7 +329,7 @@ func formatEpochs(epochs []uint64) []byte {
 }
 
 func readEpochs(relay disk.Dir) ([]uint64, runNumbers, error) {
-	text, err := disk.ReadSmall(relay, epochsName, 64<<10)
+	text, err := disk.ReadSmall(relay, epochsName, maxRecordBytes)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, runNumbers{}, err
 	}
@@ -345,12 +363,10 @@ func (n runNumbers) add(epoch uint64, now time.Time) {
 	n[epoch] = next
 }
 
-// appendLines appends the lines for the given runs.
-func (n runNumbers) appendLines(b []byte, epochs []uint64) []byte {
-	for _, epoch := range epochs {
-		if n[epoch] != 0 {
-			b = append(b, formatRunNumber(epoch, n[epoch])...)
-		}
+// appendLines appends the lines of all runs, oldest first.
+func (n runNumbers) appendLines(b []byte) []byte {
+	for _, epoch := range slices.SortedFunc(maps.Keys(n), func(a, b uint64) int { return cmp.Compare(n[a], n[b]) }) {
+		b = append(b, formatRunNumber(epoch, n[epoch])...)
 	}
 	return b
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,8 +64,10 @@ func (q *Queue) JobRecord(it Item) ([]byte, error) {
 // removeJobRecords removes the records of files that have left the outbox. Their position records must still exist.
 func (o *Outbox) removeJobRecords(items []Item) {
 	for _, it := range items {
-		if !o.jobs.isEmpty() {
-			o.jobs.remove(o.firstIDs.nameOf(it))
+		if !o.jobs.isEmpty() || !o.retries.isEmpty() {
+			name := o.firstIDs.nameOf(it)
+			o.jobs.remove(name)
+			o.retries.remove(name)
 		}
 	}
 }
@@ -98,9 +102,9 @@ func deletionsOf(queue string) string {
 // loadJobRecords lists the records of earlier runs. The records of jobs are leftovers if no file waits.
 func (o *Outbox) loadJobRecords(filesWait bool) error {
 	if !filesWait {
-		_ = clearDir(o.dirs.relay, jobsName) // the next start tries again
+		_ = errors.Join(clearDir(o.dirs.relay, jobsName), clearDir(o.dirs.relay, retriesName)) // the next start tries again
 	}
-	err := errors.Join(o.jobs.load(), o.deletions.load())
+	err := errors.Join(o.jobs.load(), o.retries.load(), o.deletions.load())
 	o.deletions.expire(deletionsTime)
 	return err
 }
@@ -173,10 +177,14 @@ func (r *recordDir) remove(name string) {
 }
 
 func (r *recordDir) expire(age time.Duration) {
+	r.removeAll(func(_ string, written time.Time) bool { return time.Since(written) > age })
+}
+
+func (r *recordDir) removeAll(selects func(name string, written time.Time) bool) {
 	var old []string
 	r.mu.Lock()
 	for name, at := range r.written {
-		if time.Since(at) > age {
+		if selects(name, at) {
 			old = append(old, name)
 		}
 	}
@@ -197,6 +205,12 @@ func (r *recordDir) has(name string) bool {
 	defer r.mu.Unlock()
 	_, has := r.written[name]
 	return has
+}
+
+func (r *recordDir) names() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Keys(r.written))
 }
 
 func (r *recordDir) isEmpty() bool {

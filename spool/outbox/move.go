@@ -22,13 +22,14 @@ import (
 // Until a move is durable, both queues hold its files, so that no watermark passes them. The digest and
 // position records of a file exist under its new id before the file does.
 type mover struct {
-	ordered   bool
-	ids       *idAllocator
-	origins   *originStore
-	digests   *digestStore
-	positions *positionStore
-	barriers  *barriers
-	claims    *claimer // a rerouted file is claimed again
+	ordered    bool
+	ids        *idAllocator
+	origins    *originStore
+	digests    *digestStore
+	positions  *positionStore
+	successors *successors
+	barriers   *barriers
+	claims     *claimer // a rerouted file is claimed again
 
 	renaming sync.RWMutex // read-locked during each rename; see Outbox.EachUnconfirmed
 
@@ -161,7 +162,7 @@ func (mv *mover) needsPositionRecord(m *move, it Item) bool {
 	if m.undoesTrial() {
 		return mv.positions.of(it.digestID()) != m.trial.item.key()
 	}
-	return !m.distributes || mv.positions.of(it.digestID()) != it.key()
+	return !m.distributes || mv.successors.mayFollow(it.Name) || mv.positions.of(it.digestID()) != it.key()
 }
 
 // sync makes a move durable. After an error, later calls of Pick retry the sync. Until then both queues

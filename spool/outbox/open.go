@@ -85,6 +85,8 @@ func (o *Outbox) open(ctx context.Context) error {
 		o.loadPositions,
 		o.loadConflicts,
 		o.checkQueueLinks, // needs all queues and dead letters
+		o.loadSuccessors,
+		o.runInboxes.load,
 		o.announceQueued,
 	)
 	if err != nil {
@@ -126,6 +128,18 @@ func (o *Outbox) createParts() {
 	o.firstIDs = &firstIDStore{relay: relay, positions: o.positions}
 	o.jobs = newRecordDir(relay, jobsName)
 	o.deletions = newRecordDir(relay, deletionsName)
+	o.retries = newRecordDir(relay, retriesName)
+	o.runInboxes = &RunInboxes{calls: &o.calls, records: newRecordDir(relay, runInboxesName)}
+	o.successors = &successors{
+		isCopied:  cfg.IsCopied,
+		ids:       ids,
+		positions: o.positions,
+		records:   newRecordDir(relay, successorsName),
+		log:       o.log,
+		found:     make(chan struct{}, 1),
+		held:      map[inputKey]int{},
+		newest:    map[inputKey]map[string]fileKey{},
+	}
 	o.resent = &resentRecords{relay: relay}
 	o.writers = &writers{finder: o.finder, grace: cfg.ShortGrace(), settleUnseen: cfg.SettleUnseen}
 	o.claims = &claimer{
@@ -140,6 +154,7 @@ func (o *Outbox) createParts() {
 		reserve:       &o.reserve,
 		writers:       o.writers,
 		finder:        o.finder,
+		successors:    o.successors,
 		turnover:      &o.turnover,
 		copier:        copier{checksWriters: cfg.Ready.ChecksWriters(), bodies: o.bodies, queues: o.queues, resent: o.resent},
 		done: doneRecords{
@@ -163,13 +178,14 @@ func (o *Outbox) createParts() {
 		counts:  map[string]int{},
 	}
 	o.mover = &mover{
-		ordered:   cfg.Ordered,
-		ids:       ids,
-		origins:   &o.origins,
-		digests:   o.digests,
-		positions: o.positions,
-		barriers:  &o.barriers,
-		claims:    o.claims,
+		ordered:    cfg.Ordered,
+		ids:        ids,
+		origins:    &o.origins,
+		digests:    o.digests,
+		positions:  o.positions,
+		successors: o.successors,
+		barriers:   &o.barriers,
+		claims:     o.claims,
 	}
 	o.remover = &remover{
 		archive:   o.archive,
@@ -181,6 +197,7 @@ func (o *Outbox) createParts() {
 	o.remover.logsOrder.Store(cfg.Ordered)
 	if o.archive != nil {
 		o.archive.order.runs = ids.runs()
+		o.archive.order.numbers = ids.numbers
 		o.resender = &resender{
 			calls:      &o.calls,
 			ordered:    cfg.Ordered,
@@ -349,6 +366,9 @@ func (o *Outbox) restoreOrder() error {
 
 func (o *Outbox) loadPositions() error {
 	filesWait := len(o.queues.all()) > 0 || o.dead.total() > 0
+	if !filesWait {
+		o.ids.forgetOldNumbers()
+	}
 	o.positions.load(filesWait)
 	o.firstIDs.load(filesWait)
 	return o.loadJobRecords(filesWait)

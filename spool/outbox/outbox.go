@@ -44,23 +44,26 @@ type Outbox struct {
 
 	unconverted unconverted
 
-	versions  *versions.Cache
-	queues    *queueSet
-	bodies    *bodyStore
-	digests   *digestStore
-	positions *positionStore
-	firstIDs  *firstIDStore
-	jobs      *recordDir
-	deletions *recordDir
-	conflicts *Conflicts
-	resent    *resentRecords
-	writers   *writers
-	claims    *claimer
-	dead      *DeadLetters
-	mover     *mover
-	remover   *remover
-	archive   *archive  // nil if delivered files are removed
-	resender  *resender // nil if archive is nil
+	versions   *versions.Cache
+	queues     *queueSet
+	bodies     *bodyStore
+	digests    *digestStore
+	positions  *positionStore
+	firstIDs   *firstIDStore
+	jobs       *recordDir
+	deletions  *recordDir
+	successors *successors
+	retries    *recordDir
+	runInboxes *RunInboxes
+	conflicts  *Conflicts
+	resent     *resentRecords
+	writers    *writers
+	claims     *claimer
+	dead       *DeadLetters
+	mover      *mover
+	remover    *remover
+	archive    *archive  // nil if delivered files are removed
+	resender   *resender // nil if archive is nil
 }
 
 // String describes the outbox and its archive for use in messages.

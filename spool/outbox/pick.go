@@ -120,7 +120,7 @@ func (o *Outbox) Enqueue(from disk.Dir, files []Staged) error {
 			c.files = append(c.files, &claim{File: &intake.File{Name: f.Name, To: f.To}, id: o.ids.next(false), from: from, fromName: f.Entry})
 		}
 	}
-	return o.claims.enqueue(c)
+	return o.claims.enqueueSuccessors(c, func(one *claim) positionRecord { return positionRecord{first: keyOf(one.id.Epoch, one.id.Seq)} })
 }
 
 // BeginFlush notifies the outbox that its node stops after the given time. See [intake.Finder.BeginFlush].

@@ -24,16 +24,32 @@ import (
 // named after that id. Any other file loses the id when it is moved or retried, so a move first writes
 // a position record:
 //
-//	positions/<name of the file's digest record> -> <epoch>.<seq>
+//	positions/<name of the file's digest record> -> <epoch>.<seq>[_<epoch>.<seq>_<run>]
 //
 // The record is a symbolic link, or a regular file where the file system has no symbolic links. The order log and
-// inboxes that replace files need positions. A resent copy has the position of its original. If that is unknown, it
-// has the epoch 0 and the time at which the original was archived. Runs are numbered (ids.go), so positions keep
-// their order if the clock is set back.
+// inboxes that replace files need positions. A resent copy has the position of its original, followed by the id of its
+// own first claim and the number of the original's run. If that position is unknown, it has the epoch 0 and the time at
+// which the original was archived. Runs are numbered (ids.go), so positions keep their order if the clock is set back.
 //
 // A backlog in mode one moves every file once. That move writes no records for a collector that ignores positions;
 // see [Queue.Distribute].
 const positionsName = "positions"
+
+// positionRecord is the content of a position record.
+type positionRecord struct {
+	first  fileKey
+	resend fileKey // zero unless the file is a resent copy
+	run    uint64  // the number of the run of first, if the file is a resent copy and the archive knows it
+}
+
+func (r positionRecord) isResent() bool { return r.resend != fileKey{} }
+
+func (r positionRecord) String() string {
+	if !r.isResent() {
+		return r.first.String()
+	}
+	return fmt.Sprintf("%s_%s_%x", r.first, r.resend, r.run)
+}
 
 // positionStore reads and writes the position records. A file whose record is missing counts from its move,
 // but no failure stops a delivery or a move. It is safe for concurrent use.
@@ -60,13 +76,16 @@ func (s *positionStore) mayHave(id digestID) bool {
 }
 
 // of returns the position of a file.
-func (s *positionStore) of(id digestID) fileKey {
+func (s *positionStore) of(id digestID) fileKey { return s.recordOf(id).first }
+
+// recordOf returns the record of a file, or what stands for a missing record.
+func (s *positionStore) recordOf(id digestID) positionRecord {
 	if !s.mayHave(id) {
-		return id.fileKey
+		return positionRecord{first: id.fileKey}
 	}
 	records := s.open()
 	defer records.close()
-	return records.of(id)
+	return records.recordOf(id)
 }
 
 // ArchivePositions makes an unordered outbox record the positions of the files that it archives from now on, so that
@@ -76,8 +95,8 @@ func (o *Outbox) ArchivePositions() { o.remover.logsOrder.Store(true) }
 // Position returns the place of the file in the order of the outbox's claims.
 func (f *File) Position() spool.Position {
 	o := f.item.queue.o
-	first := o.positions.of(f.item.digestID())
-	return spool.Position{Run: o.ids.numbers[first.epoch], Seq: first.seq}
+	record := o.positions.recordOf(f.item.digestID())
+	return spool.Position{Run: cmp.Or(record.run, o.ids.numbers[record.first.epoch]), Seq: record.first.seq}
 }
 
 func (k fileKey) String() string { return bodyName(spool.ID{Epoch: k.epoch, Seq: k.seq}) }
@@ -106,31 +125,38 @@ func (p positionRecords) close() {
 }
 
 // of returns the position of a file.
-func (p positionRecords) of(id digestID) fileKey {
+func (p positionRecords) of(id digestID) fileKey { return p.recordOf(id).first }
+
+func (p positionRecords) recordOf(id digestID) positionRecord {
 	if p.dir == nil {
-		return id.fileKey
+		return positionRecord{first: id.fileKey}
 	}
 	text, err := p.dir.Readlink(id.name())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		raw, _ := disk.ReadSmall(p.dir, id.name(), 64) // an unreadable record does not parse
+		raw, _ := disk.ReadSmall(p.dir, id.name(), 128) // an unreadable record does not parse
 		text = string(raw)
 	}
-	if k, ok := parseFileKey(text); ok {
-		return k
+	firstText, rest, _ := strings.Cut(text, "_")
+	resendText, runText, _ := strings.Cut(rest, "_")
+	first, ok := parseFileKey(firstText)
+	if !ok {
+		return positionRecord{first: id.fileKey}
 	}
-	return id.fileKey
+	resend, _ := parseFileKey(resendText)
+	run, _ := strconv.ParseUint(runText, 16, 64) // 0 stands for an unknown run
+	return positionRecord{first: first, resend: resend, run: run}
 }
 
 // carry records the position of a file under the id that the file is about to get.
 func (s *positionStore) carry(it Item, to digestID) {
 	if from := it.digestID(); from != to {
-		s.put(to, s.of(from))
+		s.put(to, s.recordOf(from))
 	}
 }
 
 // put writes a record for an id of this run. A failure does not stop a move, because the move may be the remedy for
 // a full disk.
-func (s *positionStore) put(to digestID, position fileKey) {
+func (s *positionStore) put(to digestID, position positionRecord) {
 	s.mu.Lock()
 	s.highest = max(s.highest, to.seq)
 	s.mu.Unlock()
@@ -199,6 +225,7 @@ func (s *positionStore) report(err error) {
 // Each line starts with the CRC-32C of its remainder, as 8 hex digits. Invalid lines are ignored.
 //
 //	<crc> runs <epoch>…                                         the outbox's runs, oldest first
+//	<crc> numbers <epoch>:<number of the run>…                  for those runs, and for a position in an older run
 //	<crc> file <id> <position> <size> <mtime in ns> <name>      written before the file is archived
 //
 // The id and the name lead to the file's name in the archive. The runs order positions if the clock was
@@ -216,7 +243,8 @@ const (
 // orderLog appends to the order log of an archive and reads it. Only this run writes to its segment. It is
 // safe for concurrent use.
 type orderLog struct {
-	runs []uint64 // the epochs of the outbox's runs, oldest first; the last is this run
+	runs    []uint64   // the epochs of the outbox's runs, oldest first; the last is this run
+	numbers runNumbers // the same map as in idAllocator
 
 	mu      sync.Mutex
 	segment string // guarded by mu, like started; "" before the first append
@@ -303,12 +331,21 @@ func (l *orderLog) startSegment(d disk.Dir) (disk.File, error) {
 	for _, epoch := range l.runs {
 		runs = fmt.Appendf(runs, " %016x", epoch)
 	}
-	if _, err := f.Write(appendOrderLine(nil, string(runs))); err != nil {
+	if _, err := f.Write(l.appendNumbers(appendOrderLine(nil, string(runs)), l.runs)); err != nil {
 		return nil, errors.Join(err, f.Close(), d.Remove(name))
 	}
 	l.segment = name
 	l.started = time.Now()
 	return f, nil
+}
+
+// appendNumbers appends the line with the numbers of some runs.
+func (l *orderLog) appendNumbers(lines []byte, epochs []uint64) []byte {
+	text := []byte("numbers")
+	for _, epoch := range epochs {
+		text = fmt.Appendf(text, " %016x:%x", epoch, l.numbers[epoch])
+	}
+	return appendOrderLine(lines, string(text))
 }
 
 func segmentNumber(name string) (n int, ok bool) {
@@ -366,12 +403,13 @@ type orderReader struct {
 	archive *disk.Tree
 	files   map[string]*Archived // by their names in the archive
 	ranks   map[uint64]int       // the runs by epoch, counted from 1; an unknown run is older than all others
+	numbers runNumbers
 }
 
 // sortByPosition puts the files with a known position into the order of their positions. The other files
 // keep their places in the list.
 func (l *orderLog) sortByPosition(ctx context.Context, archive *disk.Tree, files []Archived) error {
-	r := orderReader{archive, map[string]*Archived{}, map[uint64]int{}}
+	r := orderReader{archive: archive, files: map[string]*Archived{}, ranks: map[uint64]int{}, numbers: runNumbers{}}
 	for i := range files {
 		r.files[files[i].Path] = &files[i]
 	}
@@ -384,6 +422,7 @@ func (l *orderLog) sortByPosition(ctx context.Context, archive *disk.Tree, files
 	var places []int
 	for i := range files {
 		if files[i].position != (fileKey{}) {
+			files[i].run = r.numbers[files[i].position.epoch]
 			places = append(places, i)
 		}
 	}
@@ -396,6 +435,14 @@ func (l *orderLog) sortByPosition(ctx context.Context, archive *disk.Tree, files
 func (r orderReader) addRun(epoch uint64) {
 	if r.ranks[epoch] == 0 {
 		r.ranks[epoch] = len(r.ranks) + 1
+	}
+}
+
+func (r orderReader) addNumbers(text string) {
+	for field := range strings.FieldsSeq(text) {
+		var epoch, number uint64
+		_, _ = fmt.Sscanf(field, "%x:%x", &epoch, &number) // the checksum has verified it
+		r.numbers[epoch] = max(r.numbers[epoch], number)
 	}
 }
 
@@ -418,6 +465,8 @@ func (r orderReader) readSegment(ctx context.Context, d disk.Dir, name string) e
 				epoch, _ := strconv.ParseUint(field, 16, 64) // the checksum has verified it
 				r.addRun(epoch)
 			}
+		} else if numbers, ok := strings.CutPrefix(text, "numbers "); ok {
+			r.addNumbers(numbers)
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) { // a power cut can leave zeros at the end

@@ -99,7 +99,7 @@ func TestResentCopyIsNoNewVersion(t *testing.T) {
 func TestRunNumbersRiseWhenTheClockIsSetBack(t *testing.T) {
 	numbers := runNumbers{}
 	numbers.add(1, time.Unix(2e9, 0))
-	stored := string(numbers.appendLines(formatEpochs([]uint64{7, 1}), []uint64{7, 1}))
+	stored := string(numbers.appendLines(formatEpochs([]uint64{7, 1})))
 	want(t, "epochs", parseEpochs(stored), []uint64{7, 1})
 	numbers = parseRunNumbers(stored)
 	numbers.add(2, time.Unix(0, 0))

@@ -220,15 +220,19 @@ func (rs *resender) enqueue(claims []*claim, originalOf func(*claim) Archived) (
 	c := &claimBatch{alloc: rs.ids.begin(), files: slices.Clone(claims), state: batchRequeued}
 	// Without this sync, a power cut could keep a queued copy's old name too.
 	c.onQueued = func([]*claim) error { return rs.relay.Sync() }
+	recordOf := func(one *claim) positionRecord {
+		original := originalOf(one)
+		archived := fileKey{seq: max(firstSeq, spool.SeqAt(original.At))}
+		return positionRecord{first: cmp.Or(original.position, archived), resend: keyOf(one.id.Epoch, one.id.Seq), run: original.run}
+	}
 	for _, one := range claims {
 		one.id = rs.ids.next(false)
-		original := originalOf(one)
-		for _, record := range rs.claims.recordIDs(one.id, one.To) {
-			rs.positions.put(record, cmp.Or(original.position, fileKey{seq: max(firstSeq, spool.SeqAt(original.At))}))
+		for _, id := range rs.claims.recordIDs(one.id, one.To) {
+			rs.positions.put(id, recordOf(one))
 		}
 	}
 	rs.positions.sync()
-	err = rs.claims.enqueue(c)
+	err = rs.claims.enqueueSuccessors(c, recordOf)
 	return c.files, err
 }
 

@@ -47,6 +47,7 @@ type Turnover struct {
 	Finished      int // files that have left with a receipt from every queue
 	FinishedBytes int64
 	Discarded     int // queue entries and dead letters that have left without a receipt
+	Obsolete      int // queue entries and dead letters that have left, because their recipients no longer need them
 	// QueuedBytes is the size of the queued and retained files. It is an estimate if Open has found more than sampledFiles.
 	QueuedBytes int64
 }
@@ -103,7 +104,9 @@ func (t *turnover) addCopies(size int64, n int) {
 func (t *turnover) countRemoval(it Item, hasReceipt, isLast bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !hasReceipt && !it.isObsolete {
+	if it.isObsolete {
+		t.total.Obsolete++
+	} else if !hasReceipt {
 		t.total.Discarded++
 	}
 	switch {
@@ -145,7 +148,8 @@ func (o *Outbox) prepareDiscard(items []Item) error {
 
 // countRemoval records that an entry has left the outbox. It must precede forget, so that no account misses a loss.
 func (q *Queue) countRemoval(it Item, delivered, isLast bool) {
-	hasReceipt := delivered || it.hasReceipt()
+	hasReceipt := delivered || (it.hasReceipt() && !it.isObsolete)
+	q.o.successors.countIfHeld(it, -1)
 	if !hasReceipt && !it.isObsolete {
 		q.o.cfg.Observer.Discarded(it.Name, it.Size)
 	}
@@ -262,6 +266,7 @@ func (q *Queue) countDeadAdded(items ...Item) {
 	for _, it := range items {
 		q.o.cfg.Observer.EnteredDeadLetters(it.Name)
 	}
+	q.o.successors.signalFor(items)
 }
 
 // countDeadRemoved counts dead letters that leave this directory. Their reasons must still exist.

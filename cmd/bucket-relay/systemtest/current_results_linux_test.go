@@ -56,22 +56,6 @@ func checkNameConflict(f *farm) {
 	f.wantOnlyResults("film.out")
 }
 
-func TestResendSaysThatEarlierFailuresStay(t *testing.T) {
-	t.Parallel()
-	f := configureResultsFarm(t)
-	f.jobs.options = append(f.jobs.options, "after: { archive: "+f.mkdir("archive")+" }")
-	f.hub.startReady()
-	f.startPool("work", "done", `case $1 in */bad) exit 65;; esac; cp "$1" "$2.out"`)
-	f.submit("good")
-	f.mustRun("wait", "--processed")
-	if text, _ := f.hub.cli("resend", "--all", "--dry-run"); strings.Contains(text, "failed") {
-		t.Errorf("without a failure:\n%s", text)
-	}
-	f.submit("bad")
-	f.wantFailedBatch("bad")
-	f.wantOutput("resend --all --dry-run", "1 job has failed", "dead rm --workers")
-}
-
 func TestResultWithTheNameOfAnotherFailsItsJob(t *testing.T) {
 	t.Parallel()
 	f := configureResultsFarm(t)

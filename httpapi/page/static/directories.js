@@ -14,6 +14,7 @@ const LEFT_OUT = new Map(Object.entries({
   temporary: ['temporary name', 'temporary names'], system: ['system entry', 'system entries'], 'done-file': ['.done file', '.done files'],
   pattern: ['by a pattern'], rules: ['by the rules'], skipped: ['skipped at set-up'], 'needs-tree': ['for an inbox without tree'],
   reserved: ['reserved name', 'reserved names'], own: ["of the node's own"], conflict: ['in conflict with another version', 'in conflict with other versions'],
+  result: ['result of its pool', 'results of its pool'],
 }));
 
 // directoryList hides its card while the network has no outbox.

@@ -114,6 +114,11 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 			return Changed{}, fmt.Errorf("%w: %w", ErrTarget, err)
 		}
 	}
+	if h, err := u.find(name); err == nil && h.queue != nil {
+		if err := u.runs.abandon(h.queue, to); err != nil {
+			return Changed{}, err
+		}
+	}
 	again := &reroute{env: &u.environment, uploader: u, ordered: u.outbox.Ordered()}
 	c, err := u.eachWaiting(ctx, name, before, exceptAtStandIns, func(from *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
 		u.keepFileIDs(from, items)
@@ -121,6 +126,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 		for i, it := range items {
 			next := newFile(it, time.Now()).forNextQueue()
 			next.duplicate = next.duplicate || it.FromEarlierRun
+			next.isPlaced = true
 			passed[i].Note = next
 		}
 		if target == nil {
@@ -268,6 +274,7 @@ func countReleased(items []outbox.Item) (n int) {
 // Retry requeues the selected dead letters that match, and returns their number. Each goes to the
 // collector whose queue it came from. Retry does not read the dead letters that are not selected.
 func (u *Uploader) Retry(ctx context.Context, selects outbox.DeadSelector, match func(outbox.Dead) bool) (int, error) {
+	u.endOutdatedFailures(ctx)
 	defer u.endClaim()
 	return u.outbox.DeadLetters().Retry(ctx, selects, match)
 }

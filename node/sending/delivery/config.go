@@ -1,12 +1,14 @@
 package delivery
 
 import (
+	"context"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
 	"github.com/bucket-relay/bucket-relay/node/history"
@@ -44,6 +46,10 @@ type Config struct {
 	// MaySendResult, if not nil, is asked before each upload of a file whose tag has a tracking id. After false, the file
 	// waits for a moment. It must return soon.
 	MaySendResult func(job spool.TrackingID) bool
+	// SkipsOutdated, if not nil, reports whether a collector is a worker that needs only the newest version of a job.
+	SkipsOutdated func(context.Context, link.Endpoint) (bool, error)
+	// Inputs is nil unless IsCopied is set.
+	Inputs *copydir.Inputs
 }
 
 // Rules selects the clusters for a file.
@@ -58,7 +64,7 @@ type Rules interface {
 // Routes holds everything that determines where a file goes. It is replaced as a whole.
 type Routes struct {
 	Rules Rules
-	// MaySplit is set unless the rules send all files to the same clusters.
+	// MaySplit is set unless the filters pass all files, and the rules send them to the same clusters.
 	MaySplit bool
 	// Selection belongs to the outbox itself, and has the newest filter.
 	Selection intake.Selection

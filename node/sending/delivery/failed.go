@@ -75,6 +75,7 @@ func (ff *FailedFiles) Each(ctx context.Context, visit func(FailedFile) error) e
 // Retry has the matching files processed again. The copy of a worker's file goes to any worker, and the dead letter is
 // deleted. Any other inbox retries its dead letter, because order and routing keys bind the file to it.
 func (ff *FailedFiles) Retry(ctx context.Context, match func(FailedFile) bool) error {
+	ff.uploader.endOutdatedFailures(ctx)
 	return ff.change(ctx, match, ff.retry, func(at *jobsAt) message.Text {
 		if at.hasDeclined() {
 			return message.Format("%s, so it keeps its dead letters of the retried files; do not retry them, but remove them with %s",
@@ -189,6 +190,9 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 	if len(files) == 0 {
 		return 0, damageErr
 	}
+	if err := b.recordRetries(files); err != nil {
+		return 0, err
+	}
 	var to fsm.CollectorID // any collector, if the cluster allows that
 	if !ff.uploader.clusterView(b.queue.cluster).isModeOne || slices.ContainsFunc(files, (*retainedFile).Fixed) {
 		to = b.queue.id
@@ -199,6 +203,18 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 	}
 	b.discard(ctx, at, files)
 	return n, damageErr
+}
+
+// recordRetries makes the next run of each file a new run through the whole chain.
+func (b *jobBatch) recordRetries(files []*retainedFile) error {
+	items := make([]outbox.Item, len(files))
+	for i, f := range files {
+		items[i] = b.itemOf(f)
+	}
+	if err := b.holder.from.files.RecordRetries(items); err != nil {
+		return fmt.Errorf("record the retry: %w", err)
+	}
+	return nil
 }
 
 func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {

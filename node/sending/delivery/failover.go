@@ -52,6 +52,7 @@ func newFailover(q *queue) *failover {
 // no collectors.
 func (fo *failover) substitutes(now time.Time) (fsm.Cluster, []fsm.CollectorID) {
 	fo.mu.Lock()
+	fo.unbindLocked()
 	_, movable := fo.deadlineLocked(now) // otherwise each offline site of a broadcast would examine all others
 	fo.mu.Unlock()
 	if !movable || fo.env.closing.Load() {
@@ -69,6 +70,12 @@ func (fo *failover) isDelayedLocked(now time.Time) bool { return now.Before(fo.r
 // limitLocked returns the failover_after that applies to the queue's collector.
 func (fo *failover) limitLocked() time.Duration {
 	return fsm.FailoverFor(fo.collector.failoverAfter, fo.isProcessedLocked())
+}
+
+func (fo *failover) isProcessed() bool {
+	fo.mu.Lock()
+	defer fo.mu.Unlock()
+	return fo.isProcessedLocked()
 }
 
 // isProcessedLocked reports whether the collector is known to have acknowledge: processed. The table does not have that
@@ -198,6 +205,12 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 	fo.mu.Lock()
 	reason := fo.collector.failureText()
 	fo.mu.Unlock()
+	return fo.moveItems(items, to, reason)
+}
+
+// moveItems is move for files whose items have their notes.
+func (fo *failover) moveItems(items []outbox.Item, to fsm.CollectorID, reason string) int {
+	q := fo.queue
 	moved, left, err := q.requeue(fo.env.ctx, items, to, reason)
 	q.dir.setFault(opMove, err)
 	if err != nil {
@@ -209,7 +222,7 @@ func (fo *failover) move(files []*file, to fsm.CollectorID, refused bool) int {
 	for i, it := range left {
 		kept[i] = newFile(it, time.Now())
 	}
-	q.release(len(files), kept)
+	q.release(len(items), kept)
 	return moved
 }
 

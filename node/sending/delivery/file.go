@@ -42,6 +42,10 @@ type file struct {
 	standIn    standInState
 	patch      patchState
 
+	pin      *pin // of its run, during an upload
+	isBound  bool // the queue's collector may have other results of its run
+	isPlaced bool // an operator has moved it to this queue
+
 	firstClaim spool.Position // of its last offer, like wins
 	wins       bool
 
@@ -120,7 +124,7 @@ const (
 
 func (f *file) mobility() mobility {
 	switch {
-	case f.item.Fixed:
+	case f.item.Fixed, f.isBound:
 		return immobile
 	case f.inDoubt():
 		return byStandIn

@@ -104,6 +104,7 @@ func (f *retainedFile) assign(j job.Job) {
 // the mutexes of two queues.
 type queryTarget struct {
 	link           link.Link
+	endpoint       link.Endpoint
 	node           string
 	listed, paused bool
 	isWorker       bool
@@ -197,6 +198,7 @@ func (h *holder) add(files []*retainedFile, now time.Time) {
 		i, _ := h.search(h.idOf(f))
 		h.files = slices.Insert(h.files, i, f)
 		h.bytes += f.Size()
+		h.env.outdated.request(f.Name())
 	}
 }
 
@@ -236,12 +238,16 @@ func (h *holder) setState(f *retainedFile, p spool.Processing) { h.setJob(f, f.j
 
 // setJob changes the job of a file that is not in a final state.
 func (h *holder) setJob(f *retainedFile, j job.Job) {
-	if f.job().State == job.Failed {
+	hadFailed := f.job().State == job.Failed
+	if hadFailed {
 		f.binding = unbound // an operator may have returned the dead letter to the inbox
 	}
 	h.count(f.job(), -1)
 	f.current = unique.Make(j)
 	h.count(j, 1)
+	if j.State == job.Failed && !hadFailed {
+		h.env.outdated.request(f.Name())
+	}
 }
 
 // count adds n to the counts that include a job.

@@ -55,6 +55,9 @@ func (r *request) openAll() openedFiles {
 		if release != nil {
 			opened.releases = append(opened.releases, release)
 		}
+		if err == nil {
+			err = r.describeJob(f, &o)
+		}
 		if err != nil {
 			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
 			isBlocked = r.InOrder
@@ -86,7 +89,6 @@ func (r *request) completeOffer(f *file, o link.Offer, watermarks []spool.Waterm
 	o.Position = r.positionOf(o)
 	o.Wins = f.wins
 	o.IDSeed = r.seedOf(f, o.IDSeed)
-	o.Run = r.runOf(o)
 	o.Executable = r.env.cfg.SendsExecutableBit && f.item.IsExecutable()
 	o.Resume = f.resume && r.isResumable(o.Size)
 	return o
@@ -113,21 +115,26 @@ func (r *request) positionOf(o link.Offer) spool.Position {
 	return position
 }
 
-// runOf returns the run that the collector gets, given the reader's offer.
-func (r *request) runOf(o link.Offer) *spool.Run {
-	switch {
-	case o.Run == nil || r.env.cfg.IsCopied: // all versions of a file that is edited in place have the same tag
-		return nil
-	case !r.to.uploader.routes().MaySplit:
-		return o.Run
+// describeJob adds what a worker needs to know of a job, or an inbox of a result.
+func (r *request) describeJob(f *file, o *link.Offer) (err error) {
+	if o.Retry, err = r.from.files.RetryOf(f.item); err != nil {
+		return err
 	}
-	return new(o.Run.Alone(o.Name)) // no inbox may get all results of the run
+	mayBeJob := r.expectsRetention() || (r.receipts == noReceipt && !f.item.Fixed)
+	if inputs := r.env.cfg.Inputs; inputs != nil && mayBeJob {
+		o.Deleted = inputs.DeletedBeside(r.env.ctx, f.item.Name)
+	}
+	o.Run, err = r.env.runs.route(r, f, *o)
+	return err
 }
 
 // open opens a file as [reader.open] does.
 func (r *request) open(f *file) (o link.Offer, release func(), err error) {
 	if r.isGated(f) {
 		return o, nil, errGated
+	}
+	if r.isSkipped(f) {
+		return o, nil, errOutdated
 	}
 	o, release, err = r.env.reader.open(r.env.ctx, r.from.files, f, r.hashModeOf(f))
 	if err != nil {

@@ -159,7 +159,8 @@ func (f *Follower) HasEnded(b *outbox.Barrier) (hasEnded, hasFailures bool) {
 		hasFailures = hasFailures || failed > 0
 		return ended
 	})
-	return hasEnded, hasFailures
+	mayEndFailure := hasFailures && f.uploader.outdated.isDue()
+	return hasEnded && !mayEndFailure, hasFailures
 }
 
 // State never waits for the disk.

@@ -169,6 +169,13 @@ func (q *queue) acceptsUrgent() bool {
 	return q.stateLocked() == StateOK && !q.retention.fullLocked()
 }
 
+// isResponding reports whether the table lists the collector, and its last request has not failed.
+func (q *queue) isResponding() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.collector.listed && q.schedule.Health().OK()
+}
+
 // ignoresPositions reports whether the collector's last receipt has said that it does not order versions.
 func (q *queue) ignoresPositions() bool {
 	q.mu.Lock()
@@ -337,6 +344,7 @@ func (q *queue) queryTarget() queryTarget {
 	waitsForEver := c.failoverAfter == fsm.FailoverNever && !(isLimited && c.draining)
 	return queryTarget{
 		link:       c.link,
+		endpoint:   c.endpoint,
 		node:       c.node,
 		listed:     c.listed,
 		paused:     !q.pause.OK(),

@@ -26,6 +26,7 @@ const (
 	opRead         = "cannot read the queue"
 	opRemove       = "cannot remove delivered files"
 	opDropVanished = "cannot remove the queue entries of vanished files"
+	opDropOutdated = "cannot remove outdated jobs"
 	opDeadLetter   = "cannot store dead letters"
 	opRenew        = "cannot requeue changed files"
 	opMove         = "cannot move files to another collector"

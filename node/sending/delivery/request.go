@@ -69,6 +69,7 @@ func (r *request) perform() {
 	}
 	r.syncAhead()
 	r.send()
+	r.env.runs.settle(r)
 	r.env.patcher.endTurn(r.turn)
 	r.recordConflicts()
 	r.storeReceipts()

@@ -102,12 +102,15 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 			if r.results[i].Receipt.Superseded {
 				q.totals.Superseded++
 			}
-		} else if code := link.ErrorOf(err).Code; !r.windowClosed && !wasGated(err) && f.countsFailure(code) {
+		} else if code := link.ErrorOf(err).Code; !r.windowClosed && wasAttempted(err) && f.countsFailure(code) {
 			q.totals.countFailure(code, 1)
 		}
 	}
 	q.wakeLocked()
 }
+
+// wasAttempted reports whether the result of a file is from an attempt to send it.
+func wasAttempted(err error) bool { return !wasGated(err) && !wasSkipped(err) && !wasMisplaced(err) }
 
 // dispose updates the directory for the files of a finished request that do not stay in the
 // schedule. Receipts are recorded even while the uploader stops.
@@ -117,8 +120,10 @@ func (q *queue) dispose(t *triage) {
 	q.dir.dropVanished(ctx, t.vanished)
 	q.release(len(t.vanished), nil)
 	q.release(len(t.dead), q.dir.deadLetter(q.env.ctx, t.dead))
+	q.release(len(t.skipped), q.dir.dropSkipped(ctx, t.skipped))
 	q.renew(ctx, t.changed)
 	q.failover.passOn(t.refused)
+	q.failover.moveMisplaced(t.misplaced)
 }
 
 // removeDelivered removes delivered files. A file that has changed since it was sent is sent again

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -31,11 +32,13 @@ type triage struct {
 	stopping bool          // failures count against no file, for example because the uploader has canceled its requests
 	ordered  bool
 
-	delivered []*file // the collector has the file
-	vanished  []*file // the file is no longer on disk
-	dead      []*file // the collector will never accept the file
-	changed   []*file // the file has changed since it was claimed
-	refused   []*file // another collector should be tried at once
+	delivered []*file                     // the collector has the file
+	vanished  []*file                     // the file is no longer on disk
+	dead      []*file                     // the collector will never accept the file
+	changed   []*file                     // the file has changed since it was claimed
+	skipped   []*file                     // the job is outdated
+	misplaced map[fsm.CollectorID][]*file // by the collector that gets the results of its run
+	refused   []*file                     // another collector should be tried at once
 }
 
 // sort handles the results of a request to the queue's own collector.
@@ -59,6 +62,14 @@ func (t *triage) each(r *request, failed func(*file, *link.Error) (requeue bool)
 		}
 		if wasGated(r.results[i].Err) {
 			t.delayGated(f)
+			continue
+		}
+		if wasSkipped(r.results[i].Err) {
+			t.skipped = append(t.skipped, f)
+			continue
+		}
+		if wasMisplaced(r.results[i].Err) {
+			t.sortMisplaced(f, r.results[i].Err)
 			continue
 		}
 		f.attempts++
@@ -184,6 +195,10 @@ func (t *triage) unreadable(f *file, err error) {
 	switch {
 	case t.stopping:
 		t.schedule.Delay(f, t.now)
+	case errors.Is(err, errRunLost):
+		f.code = link.CodeRunLost
+		f.reason = err.Error()
+		t.dead = append(t.dead, f)
 	case errors.Is(err, outbox.ErrDiffers):
 		f.setDiffering(err)
 		t.dead = append(t.dead, f)

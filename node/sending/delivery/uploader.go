@@ -20,8 +20,8 @@ import (
 // Uploader empties one outbox. It claims ready files into their recipients' queues, and each queue
 // sends its files. All methods are safe for concurrent use.
 //
-// Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, each queue and balancer runs
-// a loop, and each request and move has its own goroutine.
+// Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, and outdatedJobs ends outdated jobs.
+// Each queue and balancer runs a loop, and each request and move has its own goroutine.
 //
 // Lock order: the workMu of any queue, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, followUps.mu,
 // patcher.mu or OpenFiles.mu. Only the methods of a type and of its parts take its locks, and no goroutine holds the mu of two queues.
@@ -70,12 +70,15 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 			balancers:  map[fsm.ClusterName]*balancer{},
 		},
 	}
+	u.outdated = outdatedJobs{env: &u.environment, uploader: u, wake: make(chan struct{}, 1)}
+	u.runs = runRouter{env: &u.environment, uploader: u, pins: map[string]*pin{}}
 	u.startSendWindow()
 	u.SetRoutes(r)
 	u.attachAll()
 	u.wg.Go(u.claimLoop)
 	if !ob.Ordered() {
 		u.wg.Go(u.trialLoop)
+		u.wg.Go(u.outdated.loop)
 	}
 	u.wg.Go(func() { ob.SealLoop(ctx) })
 	u.wg.Go(func() { ob.AgeLoop(ctx) })
@@ -256,12 +259,14 @@ func (u *Uploader) NamedClusters() []fsm.ClusterName { return u.routes().Rules.N
 // environment is what all queues and requests of one uploader share. Each field is constant or safe for
 // concurrent use, so no caller needs Uploader.mu.
 type environment struct {
-	cfg     Config
-	outbox  *outbox.Outbox
-	reader  *reader
-	patcher *patcher
-	events  *recorder
-	uploads uploads
+	cfg      Config
+	outbox   *outbox.Outbox
+	reader   *reader
+	patcher  *patcher
+	events   *recorder
+	uploads  uploads
+	outdated outdatedJobs
+	runs     runRouter
 
 	ctx       context.Context // canceled by Close
 	wg        sync.WaitGroup

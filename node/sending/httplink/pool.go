@@ -25,6 +25,11 @@ func (p *Pool) InboxState(ctx context.Context, to link.Endpoint) (transfer.Inbox
 	return p.client.InboxState(ctx, to)
 }
 
+// Replacement is [transfer.Client.Replacement].
+func (p *Pool) Replacement(ctx context.Context, to link.Endpoint) (transfer.Replacement, error) {
+	return p.client.Replacement(ctx, to)
+}
+
 // TakeOver is [transfer.Client.TakeOver].
 func (p *Pool) TakeOver(ctx context.Context, to link.Endpoint, cluster string, q spool.Takeover) (spool.Matches, error) {
 	return p.client.TakeOver(ctx, to, cluster, q)

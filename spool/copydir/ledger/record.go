@@ -46,6 +46,8 @@ type exceptions struct {
 	Unaccepted   TargetSet `json:"unaccepted,omitzero"`
 	IsExecutable bool      `json:"executable,omitempty"` // only in a tree
 	Damage       Damage    `json:"damage,omitzero"`
+	// ResultOf has the unassigned queues of the pools that do not get the version, because it is their result.
+	ResultOf TargetSet `json:"result_of,omitzero"`
 }
 
 // Damage is the part of a record that describes a damaged original. The record keeps the digest of the good version.
@@ -89,6 +91,9 @@ func (r Record) IsDiscarded() bool { return r.flags&flagDiscarded != 0 }
 
 // Unaccepted returns the targets that lack the version or its executable bit, because they do not accept a tree.
 func (r Record) Unaccepted() TargetSet { return r.exceptions().Unaccepted }
+
+// ResultOf returns the unassigned queues of the pools that do not get the version, because it is their result.
+func (r Record) ResultOf() TargetSet { return r.exceptions().ResultOf }
 
 // IsRacy reports whether the version was found so soon after a write that another write could keep its stamp.
 func (r Record) IsRacy() bool { return r.flags&flagRacy != 0 }
@@ -183,6 +188,7 @@ const (
 	Unqueued   // it is due or owed to some target
 	Discarded  // a copy has left the outbox without a receipt
 	Unaccepted // some target lacks it, because that target does not accept a tree
+	OwnResult  // a pool does not get it, because that pool has made it
 	Skipped    // the operator chose at set-up not to send it
 	Copied     // it counts as delivered unless the outbox still has a copy
 
@@ -227,6 +233,8 @@ func (r *Record) currentState() State {
 		return Discarded
 	case !e.Unaccepted.IsEmpty():
 		return Unaccepted
+	case !e.ResultOf.IsEmpty():
+		return OwnResult
 	case r.IsSkipped:
 		return Skipped
 	}

@@ -109,6 +109,15 @@ func (l *Ledger) Reassign(key Sum, target string, owedTo []string) {
 	})
 }
 
+// FindResult records that a version is a result of some pools, which are named by their unassigned queues.
+func (l *Ledger) FindResult(key Sum, pools []string) Record {
+	return l.change(key, func(r *Record) {
+		e := r.exceptions()
+		e.ResultOf = e.ResultOf.With(pools)
+		r.setExceptions(e)
+	})
+}
+
 // Discard records that a copy has left the outbox without a receipt.
 func (l *Ledger) Discard(key Sum) {
 	l.change(key, func(r *Record) { r.flags |= flagDiscarded })

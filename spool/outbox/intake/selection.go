@@ -42,6 +42,12 @@ type Selection struct {
 	Final *regexp.Regexp
 }
 
+// HasFilters reports whether a setting may leave out a file with an ordinary name.
+func (s Selection) HasFilters() bool {
+	hasPatterns := len(s.Match) > 0 || len(s.Exclude) > 0 || s.ExcludeFrom != nil
+	return hasPatterns || s.Filter != nil || s.Ignore != nil
+}
+
 // Verdict says what happens to an entry. The zero value means that the entry has not been judged.
 type Verdict struct {
 	Decision Decision

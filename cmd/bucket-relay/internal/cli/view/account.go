@@ -111,6 +111,7 @@ var leftOutWords = map[string][2]string{
 	"system":          {"system entry", "system entries"},
 	"done-file":       {".done file", ".done files"},
 	"own":             {"of the node's own", "of the node's own"},
+	"result":          {"result of its pool", "results of its pool"},
 	"reserved":        {"reserved name", "reserved names"},
 	"needs-tree":      {"for an inbox without tree", "for an inbox without tree"},
 	"conflict":        {"in conflict with another version", "in conflict with other versions"},

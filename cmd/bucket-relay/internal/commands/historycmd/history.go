@@ -326,7 +326,7 @@ func describeOutcome(d httpapi.Delivery) string {
 	case httpapi.OutcomeFailed:
 		return "failed at " + where + because(d.OutcomeReason)
 	case httpapi.OutcomeDiscarded:
-		return "discarded at " + where + "," + at
+		return "discarded at " + where + "," + at + because(d.OutcomeReason)
 	case httpapi.OutcomeRedelivered:
 		return "lost at the inbox, delivered again" + at
 	case httpapi.OutcomeUnknown:

@@ -377,6 +377,8 @@ func describeOutcomeStep(s httpapi.Step, collector string) string {
 		return "was processed at " + collector
 	case s.Step == httpapi.StepFailed:
 		return "failed at " + collector + because(s.Reason)
+	case s.Step == httpapi.StepDiscarded && s.Superseded:
+		return "was discarded at " + collector + because(s.Reason)
 	case s.Step == httpapi.StepDiscarded:
 		return "was discarded at " + collector + " by an operator"
 	case s.Outcome == httpapi.OutcomeFailed:

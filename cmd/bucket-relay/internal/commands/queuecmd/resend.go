@@ -86,9 +86,6 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	printResendProblems(c.Stderr, r, found)
-	if found.Files > 0 {
-		noteFailedJobs(ctx, c, r.Spool)
-	}
 	what := describeResend(recipient, found)
 	switch {
 	case found.Files == 0:
@@ -210,21 +207,6 @@ func printResendProblems(w io.Writer, r httpapi.Resend, found httpapi.Resent) {
 	}
 	if found.Shortened > 0 {
 		fmt.Fprintf(w, "the archive may have shortened the names of %s, and the full names are unknown\n", console.Count(found.Shortened, "file", "files"))
-	}
-}
-
-// noteFailedJobs prevents a surprise: a resent file is a new job, so its success ends no earlier failure.
-func noteFailedJobs(ctx context.Context, c *cli.Call, outbox string) {
-	spools, _ := c.Node.Spools(ctx) // the note is optional
-	failed := 0
-	for _, s := range spools.Spools {
-		if isSelected := outbox == "" || s.Name == outbox; isSelected && s.Account != nil {
-			failed += s.Account.Jobs.Failed
-		}
-	}
-	if failed > 0 {
-		fmt.Fprintf(c.Stderr, "note: %s failed, and a resend does not end a failure; first remove the jobs that you resend with %s\n",
-			console.Count(failed, "job has", "jobs have"), c.Suggest("dead", "rm", "--workers"))
 	}
 }
 

@@ -1,0 +1,108 @@
+package copydir
+
+import (
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/outbox"
+)
+
+const pool = "c@"
+
+func (r *rig) wantDeletedBeside(name string, deleted ...string) {
+	r.t.Helper()
+	var want spool.PathSums
+	for _, other := range deleted {
+		want = want.With(other)
+	}
+	if got := r.cfg.Inputs.DeletedBeside(r.t.Context(), name); got != want {
+		r.t.Errorf("%s has the deleted files %q, want %q for %q", name, got, want, deleted)
+	}
+}
+
+func TestJobNamesTheDeletedFilesBesideIt(t *testing.T) {
+	for name, isTree := range map[string]bool{"directory": false, "tree": true} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				r.targets = []string{pool}
+				r.adjust = func(c *Config) { c.Intake.Tree = isTree }
+				r.write("film.avi=1", "film.nfo=2", "a.avi=3", "b.avi=4", "c.avi=5", "other/film.mov=6")
+				r.start()
+				r.SetAcceptance(pool, spool.AcceptsTree)
+				r.scan()
+				r.wantDeletedBeside("film.nfo")
+				for _, name := range []string{"other/film.mov", "film.avi", "a.avi", "b.avi", "c.avi"} {
+					r.must(os.Remove(r.path(name)))
+					r.scan()
+				}
+				r.start()
+				r.wantDeletedBeside("film.mkv", "film.avi", "c.avi", "b.avi")
+
+				r.write("film.avi=1")
+				r.scan()
+				r.wantDeletedBeside("film.mkv", "c.avi", "b.avi", "a.avi")
+			})
+		})
+	}
+}
+
+// A pass proves no deletion while a mount below the directory is missing.
+func TestNewFileRevealsTheDeletionOfItsPredecessor(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{pool}
+		r.write("film.avi=1")
+		r.must(os.Mkdir(r.path("disk"), 0o700))
+		r.submounts.Store("disk")
+		r.start()
+		r.submounts.Store("")
+		r.must(os.Remove(r.path("film.avi")))
+		r.write("film.mkv=2")
+		r.scan()
+		r.wantDeletedBeside("film.mkv", "film.avi")
+	})
+}
+
+func TestVersionInTheBacklogIsUncopied(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{pool}
+		r.write("film=1")
+		r.startWithBuffer(1)
+		if _, exists := r.cfg.Inputs.UncopiedVersion("film"); exists {
+			t.Error("the queued version counts as uncopied")
+		}
+		r.write("film=corrected")
+		r.scan()
+		if size, exists := r.cfg.Inputs.UncopiedVersion("film"); !exists || size != int64(len("corrected")) {
+			t.Errorf("got %d, %t", size, exists)
+		}
+	})
+}
+
+func TestResultIsNotSentBackToItsPool(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{pool}
+		r.write("film=1", "own=2", "foreign=3")
+		for name, maker := range map[string]string{"own": "c", "foreign": "d"} {
+			tag := spool.Run{Pool: maker}.PoolsLine()
+			if err := unix.Setxattr(r.path(name), "user.bucket-relay.hops", []byte(tag), 0); err != nil {
+				t.Skip("the file system has no extended attributes")
+			}
+		}
+		r.start()
+		r.want(pool, "film=1", "foreign=3")
+		r.must(r.Resend(r.t.Context(), Resend{Selects: func(outbox.Archived) bool { return true }}))
+		r.settle()
+		r.want(pool, "film=1", "foreign=3")
+
+		r.start()
+		r.want(pool)
+		r.wantStatus("one result", func(s Status) bool {
+			left := s.LeftOut[reasonOwnResult]
+			return s.Account.Delivered.Files == 2 && s.Account.ToGo.Files == 0 && left.N == 1 && left.Sample == "own"
+		})
+		r.wantReason("own", reasonOwnResult.Text)
+	})
+}
