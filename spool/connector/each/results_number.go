@@ -2,7 +2,6 @@ package each
 
 import (
 	"errors"
-	"io/fs"
 	"path"
 	"strconv"
 	"strings"
