@@ -17,7 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
-	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
 // maxSilence is how long a wait may get no state. A node sends one each second.
