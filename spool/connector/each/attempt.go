@@ -40,7 +40,7 @@ type Result struct {
 	// NextS is the backoff before the next attempt, in seconds.
 	NextS float64 `json:"next_s,omitempty"`
 	// PublishedAs is the name of the output or of the uploaded file, or "" if there is none. With [Config.HasResults], it
-	// is the first result that has got another name because its own was in use.
+	// is the first result that has got another name because its own was in use, or the numbered directory of all results.
 	PublishedAs string `json:"published_as,omitempty"`
 	// Results is the number of files that were published with [Config.HasResults].
 	Results int `json:"results,omitempty"`

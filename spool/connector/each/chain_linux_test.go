@@ -63,7 +63,7 @@ func TestOutputInheritsThePossibleDuplicateFlag(t *testing.T) {
 	w.runUntil("first done", "repeat done", "plain done")
 	for _, name := range []string{"first", "repeat", "plain"} {
 		tag, err := readTagAt(filepath.Join(w.out, name))
-		if err != nil || spool.PossibleDuplicate(tag) != (name == "repeat") || spool.HopsOf(tag) != "" || (tag == "") != (name == "plain") {
+		if err != nil || spool.PossibleDuplicate(tag) != (name == "repeat") || spool.HopsOf(tag) != "" || (withoutRun(t, tag) == "") != (name == "plain") {
 			t.Errorf("%s: tag %q, %v", name, tag, err)
 		}
 	}

@@ -130,18 +130,14 @@ func (r *runner) publishOutput(in *input, out *output) error {
 	if err := out.complete(in); err != nil {
 		return err
 	}
-	if out.tagErr != nil {
-		r.reportError(fmt.Errorf("the output for %q lacks the flag of a possible duplicate: %w", in.path, out.tagErr))
+	if out.tagErr != nil && (spool.PossibleDuplicate(in.tag) || out.isInNodeOutbox()) {
+		r.reportError(fmt.Errorf("the output for %q lacks the tag that names its run and marks a possible duplicate: %w", in.path, out.tagErr))
 	}
 
 	// The input is done now, and its command never runs again. No later step may fail the attempt, so each is retried
 	// until it succeeds. If the runner stops first, the next start takes the remaining steps.
 	in.successNote = out.note()
-	in.closeOriginal()
-	if !r.retryUntilDone(func() error { return r.store.recordSuccess(in) }) {
-		return nil
-	}
-	if !r.retryUntilDone(in.removeInputDurably) {
+	if !r.removeInputOfOutput(in) {
 		return nil
 	}
 	retryOnOutbox(r, out, out.publish)
@@ -149,6 +145,15 @@ func (r *runner) publishOutput(in *input, out *output) error {
 		r.chain.follow(out)
 	}
 	return nil
+}
+
+// removeInputOfOutput takes step 5. It returns false if the runner stops first.
+func (r *runner) removeInputOfOutput(in *input) bool {
+	in.closeOriginal()
+	if !r.retryUntilDone(func() error { return r.store.recordSuccess(in) }) {
+		return false
+	}
+	return r.retryUntilDone(in.removeInputDurably)
 }
 
 // retryOnOutbox is like runner.retryUntilDone for an operation on an output, whose share may be mounted again meanwhile.

@@ -57,16 +57,17 @@ func TestResultsKeepTheirPathsAndReplaceNothing(t *testing.T) {
 	w.put("2026/-y")
 	w.runUntil("2026/a.tar.gz done", "2026/-y done")
 	wantFiles(t, "outbox", tree(t, w.out),
-		"2026/-y.txt=2026/-y", "2026/a.tar.txt=2026/a.tar.gz", "2026/pages/1=2026/a.tar.gz", "2026/pages/1~2=2026/-y", "2026/zero=", "2026/zero~2=")
+		"2026/-y~2/-y.txt=2026/-y", "2026/-y~2/pages/1=2026/-y", "2026/-y~2/zero=",
+		"2026/a.tar.txt=2026/a.tar.gz", "2026/pages/1=2026/a.tar.gz", "2026/zero=")
 	wantFiles(t, "journal", w.journalFiles())
-	if got := w.results[1]; got.Results != 3 || got.PublishedAs != "2026/pages/1~2" || log.String() != "printed\nprinted\n" {
+	if got := w.results[1]; got.Results != 3 || got.PublishedAs != "2026/-y~2" || log.String() != "printed\nprinted\n" {
 		t.Errorf("got %+v and the log %q", got, log.String())
 	}
 	all := w.publications()
 	if len(all) != 2 || all[1].Input != "2026/-y" || all[1].Dir != w.out || all[1].Files != 3 {
 		t.Fatalf("publications: %+v", all)
 	}
-	wantFiles(t, "logged names", all[1].Names, "2026/-y.txt", "2026/pages/1~2", "2026/zero~2")
+	wantFiles(t, "logged names", all[1].Names, "2026/-y~2/-y.txt", "2026/-y~2/pages/1", "2026/-y~2/zero")
 }
 
 // pdfseparate and ffmpeg read a % as a pattern, and the flat name of a path has one.
@@ -184,7 +185,7 @@ func TestResultDoesNotKeepTheTagOfItsInput(t *testing.T) {
 	w := newResultsFixture(t, `mv "$1" "$2.txt"`)
 	w.track("a")
 	w.runUntil("a done")
-	if tag := w.outputTag("a.txt"); tag != "" {
+	if tag := w.outputTag("a.txt"); withoutRun(t, tag) != "" {
 		t.Errorf("the result has the tag %q", tag)
 	}
 }

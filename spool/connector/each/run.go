@@ -48,7 +48,9 @@ type runner struct {
 	unsent    *unsentWatch
 	attempts  *attemptReporter
 	slots     slots
-	placing   sync.Mutex // held while a run chooses and takes its names in a directory that is no outbox
+	versions  *versionInbox
+	placing   sync.Mutex // held while the results of a moved file choose and take their names in a directory that is no outbox
+	leftFiles sync.Once  // see reportScratchFiles
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered
@@ -176,6 +178,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
 	r.unsent = &unsentWatch{journal: s.each, outbox: cfg.Out, seams: cfg.seams, reportError: r.reportError}
 	r.attempts = newAttemptReporter(s.each, r.reportError)
+	r.versions = newVersionInbox(s.id, cfg.seams.open, r.reportError)
 	r.failed = newFailedFiles()
 	if cfg.To != nil {
 		r.check = neverChecked
@@ -323,6 +326,7 @@ func (r *runner) drain() {
 }
 
 func (r *runner) close() error {
+	r.versions.close()
 	r.tracker.Close()
 	return errors.Join(r.finder.Close(), r.store.close())
 }

@@ -98,11 +98,21 @@ func TestOutputInheritsFromItsInput(t *testing.T) {
 			mustSucceed(t, err)
 			tag, err := readTag(out, name)
 			mustSucceed(t, err, out.Close())
-			if tag != c.output {
+			if withoutRun(t, tag) != c.output {
 				t.Errorf("the output has the tag %q, want %q", tag, c.output)
 			}
 		})
 	}
+}
+
+// withoutRun returns the other lines of an output's tag, which must have a run.
+func withoutRun(t *testing.T, tag string) string {
+	t.Helper()
+	run := spool.RunOf(tag)
+	if run == nil {
+		t.Fatalf("the tag %q has no run", tag)
+	}
+	return strings.Replace(tag, spool.RunTag+run.String(), "", 1)
 }
 
 // dropTags removes the tags of files in an inbox that acknowledges processed files, as `rsync -a` does.

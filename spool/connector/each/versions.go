@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -25,7 +26,8 @@ const (
 	nodeNamePath = relayDir + "/node-name"
 	// versionsPerGroup is the number of results that share the syncs of the inbox.
 	versionsPerGroup = 64
-	// The inbox is open only for one run, because several runners may share the directory.
+	// Several runners may share the directory, so each locks it for one turn at a time. Opening it costs more than a small run.
+	lockTurn     = time.Second
 	lockPoll     = 20 * time.Millisecond
 	lockPatience = 10 * time.Minute
 )
@@ -42,18 +44,16 @@ func (o *output) isVersion() bool {
 	return errors.Is(err, fs.ErrNotExist) && inbox.CheckFileSystem(o.outbox.Root.Path()) == nil
 }
 
-// publishVersion is like publishOutput for an output whose isVersion is true. The caller removes the input.
+// publishVersion is like publishOutput for an output whose isVersion is true.
 func (r *runner) publishVersion(in *input, out *output) error {
-	r.placing.Lock()
-	defer r.placing.Unlock()
-	v := versionOffer{out: out, run: out.statement.run, id: spool.ID{Spool: r.store.id, Epoch: rand.Uint64()}}
+	v := versionOffer{to: r.versions, out: out, run: out.statement.run, isPossibleDuplicate: spool.PossibleDuplicate(in.tag)}
 	v.run.Results = 1
 	if results, hasResults := out.content.(*results); hasResults {
 		v.run.Results = results.collected.files
 	}
 	v.run.Spread = spool.SpreadOne // a second run of the job is a repeat, even if it differs
 	v.run.IsRetained = true
-	err := v.publish(r.kill, r.cfg.seams.open)
+	err := r.versions.withRun(func() error { return v.publish(r.kill) })
 	if errors.Is(err, spool.ErrNameTaken) {
 		return fmt.Errorf("%w by %s, which serves as the inbox: %w", errNameTaken, r.cfg.Out, err)
 	}
@@ -62,6 +62,9 @@ func (r *runner) publishVersion(in *input, out *output) error {
 	}
 	r.retryUntilDone(out.content.discard)
 	out.isComplete = true
+	if !r.removeInputOfOutput(in) {
+		return nil
+	}
 	if in.trackingID() != "" {
 		out.unprotected = notAnOutbox
 		r.chain.follow(out)
@@ -69,23 +72,103 @@ func (r *runner) publishVersion(in *input, out *output) error {
 	return nil
 }
 
-// versionOffer copies the files of one run into an inbox.
-type versionOffer struct {
-	out *output
-	run spool.Run
-	id  spool.ID // of the last file; its seq counts the files
+// versionInbox is Config.Out as an inbox, and the runner as its sender. It is safe for concurrent use.
+type versionInbox struct {
+	open        opener
+	reportError func(error)
 
-	box     *inbox.Inbox    // opened for the first file, whose permissions all files get
+	mu       sync.Mutex   // guards the other fields, and is held for a whole run
+	lastID   spool.ID     // of the last file
+	box      *inbox.Inbox // nil between two turns
+	place    inboxPlace   // of box
+	turnEnd  *time.Timer  // closes box
+	nextTurn time.Time    // until then, another runner may take the lock
+}
+
+// inboxPlace has the properties for which an inbox was opened.
+type inboxPlace struct {
+	dev, ino uint64
+	fileMode fs.FileMode
+}
+
+func newVersionInbox(journal spool.SpoolID, open opener, reportError func(error)) *versionInbox {
+	return &versionInbox{open: open, reportError: reportError, lastID: spool.ID{Spool: journal, Epoch: rand.Uint64()}}
+}
+
+// withRun calls publish with the mutex held. The inbox may then forget the run's files, because no id is sent twice.
+func (vi *versionInbox) withRun(publish func() error) error {
+	vi.mu.Lock()
+	defer vi.mu.Unlock()
+	if err := publish(); err != nil {
+		vi.closeLocked() // the next Open recovers from any error
+		return err
+	}
+	vi.box.Settle(vi.lastID.Spool, []spool.Watermark{{Epoch: vi.lastID.Epoch, Seq: vi.lastID.Seq}})
+	return nil
+}
+
+// openLocked begins a turn, unless the inbox is open for this directory and for files with these permissions.
+func (vi *versionInbox) openLocked(ctx context.Context, root disk.Dir, fileMode fs.FileMode) error {
+	st, err := root.Self()
+	if err != nil {
+		return err
+	}
+	place := inboxPlace{dev: st.Dev, ino: st.Ino, fileMode: fileMode}
+	if vi.box != nil && vi.place == place {
+		return nil
+	}
+	vi.closeLocked()
+	await.Sleep(ctx, time.Until(vi.nextTurn))
+	vi.box, err = openWhenUnlocked(ctx, inbox.Config{Dir: root.Path(), Tree: true, FileMode: fileMode, OpenDir: vi.open})
+	if err != nil {
+		return err
+	}
+	vi.place = place
+	vi.turnEnd = time.AfterFunc(lockTurn, vi.close)
+	return nil
+}
+
+// beginLocked gives a file the next id, and begins its upload.
+func (vi *versionInbox) beginLocked(a spool.Arrival) (spool.Staging, error) {
+	vi.lastID.Seq++
+	a.Key = vi.lastID.String()
+	return vi.box.Begin(a)
+}
+
+// close ends the turn, if there is one.
+func (vi *versionInbox) close() {
+	vi.mu.Lock()
+	defer vi.mu.Unlock()
+	vi.closeLocked()
+}
+
+func (vi *versionInbox) closeLocked() {
+	if vi.box == nil {
+		return
+	}
+	vi.turnEnd.Stop()
+	if err := vi.box.Close(); err != nil { // each run was durable before its input was removed
+		vi.reportError(err)
+	}
+	vi.box = nil
+	vi.nextTurn = time.Now().Add(2 * lockPoll)
+}
+
+// versionOffer copies the files of one run into the inbox, within versionInbox.withRun.
+type versionOffer struct {
+	to                  *versionInbox
+	out                 *output
+	run                 spool.Run
+	isPossibleDuplicate bool
+
+	offered int
 	pending []spool.Staging // copied, but not published
 }
 
-func (v *versionOffer) publish(ctx context.Context, open opener) (err error) {
+func (v *versionOffer) publish(ctx context.Context) error {
 	defer func() {
 		for _, s := range v.pending {
 			_ = s.Drop() // the inbox removes what remains when it is opened again
-		}
-		if v.box != nil {
-			err = errors.Join(err, v.box.Close())
 		}
 	}()
 	offer := func(dir disk.Dir, name, target string) error {
@@ -94,9 +177,8 @@ func (v *versionOffer) publish(ctx context.Context, open opener) (err error) {
 			return err
 		}
 		defer func() { _ = f.Close() }() // opened for reading
-		if v.box == nil {
-			cfg := inbox.Config{Dir: v.out.outbox.Root.Path(), Tree: true, FileMode: f.Opened().Mode & 0o666, OpenDir: open}
-			if v.box, err = openWhenUnlocked(ctx, cfg); err != nil {
+		if v.offered == 0 {              // all files get the permissions of the first
+			if err := v.to.openLocked(ctx, v.out.outbox.Root, f.Opened().Mode&0o666); err != nil {
 				return err
 			}
 		}
@@ -113,9 +195,9 @@ func (v *versionOffer) publish(ctx context.Context, open opener) (err error) {
 
 // offer copies one file. The last file of the run publishes all of them.
 func (v *versionOffer) offer(f disk.File, target string) error {
-	v.id.Seq++
+	v.offered++
 	run := v.run
-	run.IsLast = v.id.Seq == uint64(run.Results)
+	run.IsLast = v.offered == run.Results
 	name := v.out.statement.intended(target)
 	run.Name = spool.SumOfName(name)
 	if run.IsLast || len(v.pending) == versionsPerGroup {
@@ -124,13 +206,13 @@ func (v *versionOffer) offer(f disk.File, target string) error {
 		}
 	}
 	st := f.Opened()
-	s, err := v.box.Begin(spool.Arrival{
-		Key:        v.id.String(),
-		Name:       name,
-		Executable: st.Mode&0o100 != 0,
-		Size:       st.Size,
-		MTime:      cmp.Or(v.out.keptTime, st.MTime),
-		Run:        &run,
+	s, err := v.to.beginLocked(spool.Arrival{
+		Name:              name,
+		Executable:        st.Mode&0o100 != 0,
+		Size:              st.Size,
+		MTime:             cmp.Or(v.out.keptTime, st.MTime),
+		Run:               &run,
+		PossibleDuplicate: v.isPossibleDuplicate,
 	})
 	if err != nil {
 		return err
@@ -143,7 +225,7 @@ func (v *versionOffer) offer(f disk.File, target string) error {
 }
 
 func (v *versionOffer) flush() error {
-	outcomes := v.box.PublishAll(v.pending)
+	outcomes := v.to.box.PublishAll(v.pending)
 	v.pending = nil
 	for _, outcome := range outcomes {
 		if outcome.Err != nil {

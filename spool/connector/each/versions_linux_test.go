@@ -3,18 +3,20 @@ package each
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // splitWords makes a result of each word of the input.
 const splitWords = `for word in $(cat "$1"); do echo "$RELAY_NAME" $(cat "$1") >"$2.$word"; done`
 
-// processCopied processes a version of a copied file, and waits for the given outcome.
-func (w *fixture) processCopied(name string, version uint64, content string, want Outcome) {
+// putCopied publishes a version of a copied file in the inbox.
+func (w *fixture) putCopied(name string, version uint64, content string) {
 	w.t.Helper()
 	input := spool.InputID(spool.NewFileID([]byte(name)))
 	origin := spool.Origin{
@@ -25,8 +27,14 @@ func (w *fixture) processCopied(name string, version uint64, content string, wan
 		IsCopied: true,
 		First:    spool.Input{Sender: "nas", Path: name},
 	}
-	w.results = nil
 	PutTracked(w.t, w.in, name, content, origin.TagLine(name, "videos"))
+}
+
+// processCopied processes a version of a copied file, and waits for the given outcome.
+func (w *fixture) processCopied(name string, version uint64, content string, want Outcome) {
+	w.t.Helper()
+	w.results = nil
+	w.putCopied(name, version, content)
 	w.runUntil(name + " " + string(want))
 }
 
@@ -51,6 +59,53 @@ func TestResultsOfACopiedFileAreVersionsInAPlainDirectory(t *testing.T) {
 	}
 	staged, _ := filepath.Glob(filepath.Join(w.out, stageDir, "*", "*")) // the pattern is valid
 	wantFiles(t, "staged outputs", staged)
+}
+
+func TestVersionIsPublishedWholeAndOnceThroughAFaultAtEveryStep(t *testing.T) {
+	for how, fault := range faults() {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			everyStep(t, 20, strideFor(how, 3), func(t *testing.T, d *disktest.Disk, n int) int {
+				w := newResultsFixture(t, `for word in $(cat "$1"); do echo $(cat "$1") $$ >"$2.$word"; done`)
+				w.cfg.Tries = 10
+				w.processCopied("a", 1, "mp4 nfo", Done)
+				w.results = nil
+				w.cfg.seams.open = d.Open
+				w.putCopied("a", 2, "mp4 jpg")
+				d.FailAt(n, fault)
+				w.runWhile(func() bool { return !slices.Contains(w.outcomes(), "a done") })
+				changes := w.restart(d, how)
+				w.runUntilFinished()
+				got := tree(t, w.out)
+				_, run, _ := strings.Cut(strings.Join(got[:min(1, len(got))], ""), "=mp4 jpg ")
+				wantFiles(t, "results", got, "a.jpg=mp4 jpg "+run, "a.mp4=mp4 jpg "+run)
+				return changes
+			})
+		})
+	}
+}
+
+func TestTwoRunnersPublishVersionsInOneDirectory(t *testing.T) {
+	t.Parallel()
+	films, stills := newResultsFixture(t, splitWords), newResultsFixture(t, splitWords)
+	stills.cfg.Out = films.out
+	films.putCopied("a", 1, "mp4")
+	films.start()
+	films.await("a done")
+	stills.processCopied("b", 1, "jpg", Done)
+	wantFiles(t, "results", tree(t, films.out), "a.mp4=a mp4", "b.jpg=b jpg")
+}
+
+func TestVersionsFollowADirectoryThatIsReplaced(t *testing.T) {
+	t.Parallel()
+	w := newResultsFixture(t, splitWords)
+	w.putCopied("a", 1, "mp4")
+	w.start()
+	w.await("a done")
+	mustSucceed(t, os.Rename(w.out, w.beside("former")), os.Mkdir(w.out, 0o755))
+	w.putCopied("b", 2, "jpg")
+	w.await("a done", "b done")
+	wantFiles(t, "results", tree(t, w.out), "b.jpg=b jpg")
 }
 
 func TestStandardOutputOfACopiedFileIsAVersionUnlessANodeHasTheDirectory(t *testing.T) {
