@@ -54,8 +54,12 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	if deletesLeftovers && classify(end) == verdictDone {
 		end.err = in.checkNoLeftovers()
 	}
-	if v := classify(end); v != verdictDone || in.output == nil {
+	if v := classify(end); v != verdictDone {
 		return v, end
+	}
+	if in.output == nil {
+		r.reportScratchFiles(in)
+		return verdictDone, end
 	}
 	r.slots.release(in)         // see slots.acquire
 	if in.checkInput() == nil { // once the input is removed, recovery would keep the directory

@@ -78,6 +78,18 @@ func TestJobWithoutAPlaceForResultsFailsIfItLeavesFiles(t *testing.T) {
 	wantFiles(t, "inputs", tree(t, w.in), "copied=copied", "packed=packed")
 }
 
+func TestImporterThatLeavesFilesInItsScratchDirectoryIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t, `test $RELAY_NAME = a || : >unpacked`)
+	w.cfg.Scratch = true
+	w.put("a", "b", "c")
+	w.runUntil("a done", "b done", "c done")
+	if log := w.errorLog(); strings.Count(log, "has left") != 1 || !strings.Contains(log, `"b": the command has left "unpacked"`) {
+		t.Errorf("got %q", log)
+	}
+	w.wantNoScratch()
+}
+
 func TestRetryGetsAnEmptyScratchDirectory(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, `test -z "$(ls -A)" || exit 65; mkdir sub; : >sub/page; chmod 500 sub; test $RELAY_ATTEMPT = 2`)

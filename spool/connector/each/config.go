@@ -221,10 +221,10 @@ func (c Config) Validate() error {
 		problem("--key: %w", err)
 	}
 	if c.Key != "" && !c.Ordered {
-		problem("--key has no effect without --ordered")
+		problem("--key has no effect without --ordered, which needs a numbered inbox")
 	}
 	if c.BySender && !c.Ordered {
-		problem("--by-sender has no effect without --ordered; $RELAY_SENDER is always set")
+		problem("--by-sender has no effect without --ordered, which needs a numbered inbox; $RELAY_SENDER is always set")
 	}
 	if c.Ordered && c.Subdirectories {
 		problem("--ordered cannot be combined with --subdirectories: it needs a numbered inbox, which has no subdirectories")

@@ -60,6 +60,22 @@ func (r *runner) createScratch(in *input) error {
 	return dir.Close()
 }
 
+// reportScratchFiles reports the first successful importer that leaves a file in its scratch directory. The runner cannot tell
+// a temporary file from the work of a command such as `tar xf {}`.
+func (r *runner) reportScratchFiles(in *input) {
+	if in.scratch == nil {
+		return
+	}
+	file, _ := firstFile(in.scratch.parent, in.scratch.name) // the command may have removed the directory
+	if file == "" {
+		return
+	}
+	r.leftFiles.Do(func() {
+		r.reportError(fmt.Errorf("%q: the command has left %q in its current directory, which is deleted after each attempt; "+
+			"if you need such files, make the command write to an absolute path", in.path, file))
+	})
+}
+
 // closeScratch deletes the scratch directory of an attempt, if it has one. The command may have moved its input there, so
 // the directory becomes a leftover if an input without another copy is gone before it is done.
 func (r *runner) closeScratch(in *input, isDone bool) {

@@ -141,3 +141,26 @@ func TestArgumentsThatNameFilesInTheCurrentDirectoryAreNamed(t *testing.T) {
 		t.Errorf("a command that packs its scratch directory is rejected for %q", paths)
 	}
 }
+
+func TestScriptThatNamesAFileInTheCurrentDirectoryIsCorrected(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if err := errors.Join(os.WriteFile("all.csv", nil, 0o600), os.Mkdir("done", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for script, want := range map[string]string{
+		`cat >>all.csv`:                   `cat >>DIR/all.csv`,
+		`cp "$1" "done/$RELAY_NAME"`:      `cp "$1" "DIR/done/$RELAY_NAME"`,
+		`gzip >./"$RELAY_NAME".gz`:        `gzip >DIR/"$RELAY_NAME".gz`,
+		`for f in *; do jq . "$f"; done`:  "",
+		`cd /srv && cat >>all.csv`:        "",
+		`cat >"/srv/my all.csv"`:          "",
+		`cat >"$HOME/"all.csv 2>page.log`: "",
+	} {
+		paths, corrected := Line{Words: []string{"sh", "-c", script}}.RelativeArguments(false)
+		got := strings.ReplaceAll(filepath.ToSlash(corrected[2]), filepath.ToSlash(dir), "DIR")
+		if (len(paths) == 0) != (want == "") || (want != "" && got != want) {
+			t.Errorf("%s: got %q and %q, want %q", script, paths, got, want)
+		}
+	}
+}

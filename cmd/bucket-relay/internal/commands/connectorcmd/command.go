@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
+	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
@@ -42,23 +43,35 @@ func (s *serviceFlags) prepareCommand(c *cli.Call, cfg *each.Config, hasOutput b
 	for _, warning := range cfg.Warnings() {
 		warn(warning)
 	}
-	switch {
-	case s.start: // it makes relative paths absolute
-		return storeDefaults(c.Cmd, hasOutput)
-	case isService(c):
+	if isService(c) && !s.start {
 		if kept := keepFormerDefaults(c.Cmd, cfg, hasOutput); len(kept) > 0 {
 			warn(fmt.Errorf("this service runs with %s, as it did before version 0.13.0; to get the safer defaults, repeat its command with --start",
 				strings.Join(kept, " and ")))
 		}
 		return nil
 	}
+	if err := s.checkRelativeArguments(c, cfg, hasOutput); err != nil || !s.start {
+		return err
+	}
+	return storeDefaults(c.Cmd, hasOutput)
+}
+
+// checkRelativeArguments rejects a command that would miss a file of the start directory, or write where nothing is kept.
+func (s *serviceFlags) checkRelativeArguments(c *cli.Call, cfg *each.Config, hasOutput bool) error {
 	paths, corrected := cfg.RelativeArguments(hasOutput)
+	program := "bucket-relay"
+	if s.start {
+		paths = slices.DeleteFunc(paths, instance.IsRelativePath) // the service gets those as absolute paths
+		program = "sudo " + program
+	}
 	if len(paths) == 0 {
 		return nil
 	}
-	line := slices.Concat([]string{c.Cmd.Name()}, c.Args[:c.Cmd.ArgsLenAtDash()], s.flagsForService(c.Cmd.Flags()), []string{"--"}, corrected)
-	return fmt.Errorf("the command runs in an empty directory, so %q would not lead to this one; run:\n  bucket-relay %s\n"+
-		"If that argument is no path, start in another directory. With --scratch=false, all commands share this directory", paths[0], shellWords(line))
+	flags := givenFlags(c.Cmd.Flags(), func(string) bool { return true })
+	line := slices.Concat([]string{c.Cmd.Name()}, c.Args[:c.Cmd.ArgsLenAtDash()], flags, []string{"--"}, corrected)
+	return fmt.Errorf("the command runs in an empty directory, which is deleted afterwards, so %q needs an absolute path; run:\n  %s %s\n"+
+		"If that argument is no path, start in another directory. With --scratch=false, all commands share one directory",
+		paths[0], program, shellWords(line))
 }
 
 // storeDefaults marks the flags as given whose absence keepFormerDefaults would interpret.

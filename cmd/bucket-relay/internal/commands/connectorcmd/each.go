@@ -145,6 +145,12 @@ func dispatchEach(ctx context.Context, c *cli.Call, cfg *each.Config, to *destin
 	if err := asService.validate(c.Cmd.Flags(), to.url); err != nil {
 		return cli.Usage(err)
 	}
+	// A service whose inbox is not mounted yet must wait, and not end with a usage error.
+	if hasKey := cfg.Key != "" || cfg.BySender; asService.start && hasKey && !cfg.IgnoresOrder {
+		if err := c.Cmd.Flags().Set("ordered", "true"); err != nil {
+			return err
+		}
+	}
 	startsUpload := asService.start && to.url != "" // only the service has all that the destination needs
 	if asService.stop {
 		return stopEach(ctx, c, cfg.Inbox, asService, eachJob(ctx, cfg, to))

@@ -221,9 +221,14 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 }
 
 // flagsForService returns the given flags with their present values, except for the flags that concern only this call.
-func (s *serviceFlags) flagsForService(flags *pflag.FlagSet) (args []string) {
+func (s *serviceFlags) flagsForService(flags *pflag.FlagSet) []string {
+	return givenFlags(flags, func(name string) bool { return s.set.Lookup(name) == nil && name != "json" })
+}
+
+// givenFlags returns the arguments that repeat the wanted flags of a command line.
+func givenFlags(flags *pflag.FlagSet, isWanted func(name string) bool) (args []string) {
 	flags.Visit(func(f *pflag.Flag) {
-		if s.set.Lookup(f.Name) != nil || f.Name == "json" {
+		if !isWanted(f.Name) {
 			return
 		}
 		values := []string{f.Value.String()}

@@ -53,6 +53,19 @@ func TestCheckRunsNoCommand(t *testing.T) {
 	}
 }
 
+// The service would copy each file into its scratch directory, and then delete both.
+func TestStartRefusesAPathThatItWouldLeaveRelative(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	nodetest.MustWrite(t, "archive/a", "")
+	for target, want := range map[string]string{"archive": dir + "/archive", ".": dir} {
+		got, err := execute(t, NewEach(), "in", "--start", "--", "cp", "{}", target)
+		if !cli.IsUsage(err) || !strings.Contains(got, "sudo bucket-relay each in --start -- cp '{}' "+want+"\n") {
+			t.Errorf("%s: %s", target, got)
+		}
+	}
+}
+
 func TestCheckListsABucket(t *testing.T) {
 	s := remotetest.FakeS3(t, t.TempDir())
 	s.Put(t, "a", "a")

@@ -157,7 +157,7 @@ func (p *Plan) openVariables() error {
 		switch {
 		case err != nil:
 		case strings.Contains(value, ":"):
-		case isRelativePath(value):
+		case IsRelativePath(value):
 			p.Variables[name], err = p.openRelative(value)
 		case filepath.IsAbs(value):
 			err = p.openNearest(value)
@@ -176,7 +176,7 @@ func (p *Plan) openArgument(arg string) (string, error) {
 	value := valueOf(arg)
 	isOneWord := exists(value) || scriptWord.FindString(value) == value
 	switch {
-	case isOneWord && isRelativePath(value):
+	case isOneWord && IsRelativePath(value):
 		path, err := p.openRelative(value)
 		return strings.TrimSuffix(arg, value) + path, err
 	case !exists(value):
@@ -198,15 +198,15 @@ func valueOf(arg string) string {
 	if name, value, ok := strings.Cut(arg, "="); ok && scriptWord.FindString(name) == name {
 		arg = value
 	}
-	if value := valuePrefix.ReplaceAllString(arg, ""); isRelativePath(value) {
+	if value := valuePrefix.ReplaceAllString(arg, ""); IsRelativePath(value) {
 		return value
 	}
 	return arg
 }
 
-// isRelativePath reports whether a word depends on the caller's working directory: it has a slash and begins with a
-// directory there, or it is the name of a file there and has an extension.
-func isRelativePath(word string) bool {
+// IsRelativePath reports whether [Plan.OpenCommand] takes a word for a path in the caller's working directory: it has a
+// slash and begins with a directory there, or it is the name of a file there and has an extension.
+func IsRelativePath(word string) bool {
 	if first, _, hasSlash := strings.Cut(word, "/"); hasSlash {
 		return first != "" && exists(first+"/")
 	}
@@ -238,7 +238,7 @@ func checkNoRelativePath(script string) error {
 		if word == "cd" {
 			break
 		}
-		if isRelativePath(word) {
+		if IsRelativePath(word) {
 			return fmt.Errorf("the service has another working directory, and would not find %s; use an absolute path, or put the command into a script", word)
 		}
 	}
