@@ -1440,7 +1440,7 @@ components:
     Relay-Cluster: { name: Relay-Cluster, in: header, schema: { type: string }, description: The destination cluster. A collector of another cluster rejects the request }
     Relay-Sender: { name: Relay-Sender, in: header, schema: { type: string }, description: 'The name of the sender, for by_sender and RELAY_SENDER. It counts only from a member, or in a network without a network key.' }
     Relay-File-Seed: { name: Relay-File-Seed, in: header, schema: { type: string }, description: 'The value from which the inbox derives the file id. The output of a worker has 32 lower-case hexadecimal digits, and a file that an operator has moved between workers has its first idempotency key' }
-    Relay-Run: { name: Relay-Run, in: header, schema: { type: string }, description: 'The input, version and run of a result. Only workers send it, and it counts only from a sender that may collect for the pool that it names' }
+    Relay-Run: { name: Relay-Run, in: header, schema: { type: string }, description: 'The input, version and run of a result. Only outboxes send it. A run that names a pool counts only from a sender that may collect for that pool' }
     Relay-Hops: { name: Relay-Hops, in: header, schema: { type: string }, description: 'The ids of the nodes that the file has passed through, separated by commas' }
     Relay-Settled: { name: Relay-Settled, in: header, schema: { type: string }, description: 'The watermark up to which all files of an outbox are settled. Only uploaders send it' }
     Relay-Possible-Duplicate: { name: Relay-Possible-Duplicate, in: header, schema: { type: string, example: '?1' }, description: 'Another collector may have published the file too. The collector records the flag with the file' }
@@ -2138,7 +2138,7 @@ components:
         acknowledge: { type: string, description: 'Processed if senders retain their files until the consumer has finished with them. It is omitted for the default, published.' }
         unprotected: { $ref: '#/components/schemas/Unprotected' }
         worker: { type: boolean, description: 'Set if the inbox has the option worker, so that senders may move its unfinished files.' }
-        held_results: { type: integer, description: 'Counts the results that the option results holds back now, because their runs are incomplete.' }
+        held_results: { type: integer, description: 'Counts the results that the inbox holds back now, because their runs are incomplete.' }
         renamed_results: { $ref: '#/components/schemas/RenamedResults' }
     InboxWork:
       description: 'The `Work` of one inbox in a network.'

@@ -239,7 +239,7 @@ type InboxCounts struct {
 	Unprotected Unprotected `json:"unprotected,omitzero"` // published files that no sender retains
 	// Worker is set if the inbox has the option worker, so that senders may move its unfinished files.
 	Worker bool `json:"worker,omitempty"`
-	// HeldResults counts the results that the option results holds back now, because their runs are incomplete.
+	// HeldResults counts the results that the inbox holds back now, because their runs are incomplete.
 	HeldResults int `json:"held_results,omitempty"`
 	// RenamedResults is omitted unless results of workers were published under other names.
 	RenamedResults RenamedResults `json:"renamed_results,omitzero"`

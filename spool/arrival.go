@@ -35,6 +35,8 @@ type Arrival struct {
 	// Retry is 0 unless an operator has retried the item's job. It rises with each such retry, and is above the seq of the
 	// item's first id. The results of a retry replace those of the earlier runs.
 	Retry uint64
+	// Resent is 0 unless the item is a copy from its outbox's archive. It is the seq of that resend for every collector.
+	Resent uint64
 	// Deleted has some former files of the item's copied directory. The item's results may take the names of their results.
 	Deleted PathSums
 	// Wins makes the item replace the version of any other outbox in an inbox that replaces files.

@@ -121,6 +121,8 @@ type Origin struct {
 	Spread  Spread
 	// FirstPool is "" in the first pool of a chain.
 	FirstPool PoolSum
+	// Resent is [Arrival.Resent] of the input. Unlike Version.Resend, it is the same for two pools that get the input.
+	Resent uint64
 }
 
 // NewOrigin returns the origin of an upload that is no result. owner names the sender's credentials, and id is the
@@ -139,6 +141,7 @@ func NewOrigin(a Arrival, owner string, id ID) Origin {
 	outbox := id.Spool.String()
 	if !o.IsCopied {
 		o.Version.Resend = max(id.Seq, a.Retry)
+		o.Resent = a.Resent
 		o.Input = InputID(digestOf("input", owner, outbox, a.Position.String(), a.Name))
 		o.Root = InputID(digestOf("root", owner, outbox, strconv.FormatUint(a.Position.Seq, 16), a.Name))
 		return o
@@ -184,7 +187,7 @@ func (o Origin) lineageFields() []string {
 	if root == o.Input {
 		root = ""
 	}
-	return []string{string(root), string(o.Source), string(o.Deleted), string(o.Spread), string(o.FirstPool)}
+	return []string{string(root), string(o.Source), string(o.Deleted), string(o.Spread), string(o.FirstPool), strconv.FormatUint(o.Resent, 16)}
 }
 
 func (p *fieldParser) lineage(o *Origin) {
@@ -196,4 +199,5 @@ func (p *fieldParser) lineage(o *Origin) {
 		o.Spread = spread
 	}
 	o.FirstPool = PoolSum(p.optionalHex(poolSumBytes))
+	o.Resent = p.seq()
 }

@@ -24,7 +24,7 @@ const (
 // 0.12.0 states only the first line. A parser ignores further fields.
 //
 //	input;branch;version;copied;first sender;first path;pool;id;results;last;name sum;sender;path;
-//	root;source;deleted;spread;first pool;retained;anonymous
+//	root;source;deleted;spread;first pool;resent;retained;anonymous
 type Run struct {
 	Origin
 	// Pool is the cluster of the job's inbox. A collector accepts a Run only from a sender that may collect for that cluster.
@@ -44,6 +44,8 @@ type Run struct {
 	IsRetained bool
 	// IsAnonymous reports that the job's file had no origin. Such a run belongs to no pool, and is its own input.
 	IsAnonymous bool
+	// MayBeSplit reports that the text form is that of version 0.12.0, whose outbox may give the results to different inboxes.
+	MayBeSplit bool
 }
 
 // NewRun begins a run of the job with the given tag and path. It also returns that path without a suffix that the job's
@@ -114,6 +116,7 @@ func ParseRun(text string) (*Run, error) {
 	r.IsLast = p.flag()
 	r.Name = NameSum(p.hex(nameSumBytes))
 	r.Via = p.input()
+	r.MayBeSplit = !p.hasMore()
 	if p.hasMore() {
 		p.lineage(&r.Origin)
 		r.IsRetained = p.flag()
@@ -131,8 +134,11 @@ func ParseRun(text string) (*Run, error) {
 func (r Run) String() string {
 	fields := append(r.fields(), r.Pool, r.ID, strconv.Itoa(r.Results), formatFlag(r.IsLast), string(r.Name),
 		encodeText(r.Via.Sender), encodeText(r.Via.Path))
-	fields = append(fields, r.lineageFields()...)
-	return strings.Join(append(fields, formatFlag(r.IsRetained), formatFlag(r.IsAnonymous)), ";")
+	if !r.MayBeSplit {
+		fields = append(fields, r.lineageFields()...)
+		fields = append(fields, formatFlag(r.IsRetained), formatFlag(r.IsAnonymous))
+	}
+	return strings.Join(fields, ";")
 }
 
 // MarshalText encodes the run as String does.
@@ -157,11 +163,14 @@ func OwnerOf(input InputID, pool string) InputID {
 	return InputID(digestOf("pool", string(input), pool))
 }
 
+// EntryPool returns the first pool on the input's way.
+func (r Run) EntryPool() PoolSum { return cmp.Or(r.FirstPool, sumOfPool(r.Pool)) }
+
 // Onward returns the origin of the job that a result with the given path becomes in the next pool. id is that job's id.
 func (r Run) Onward(name string, id ID) Origin {
 	o := r.Alone(name).Origin
 	o.Input = r.Owner()
-	o.FirstPool = cmp.Or(r.FirstPool, sumOfPool(r.Pool))
+	o.FirstPool = r.EntryPool()
 	switch {
 	case id.IsFixed():
 		o.Spread = SpreadAll

@@ -2,6 +2,7 @@ package spool
 
 import (
 	"encoding/base64"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -46,6 +47,12 @@ func (p *fieldParser) optionalHex(bytes int) string {
 	field := p.next()
 	p.require(field == "" || isHexOf(field, bytes))
 	return field
+}
+
+func (p *fieldParser) seq() uint64 {
+	n, err := strconv.ParseUint(p.next(), 16, 64)
+	p.require(err == nil)
+	return n
 }
 
 func (p *fieldParser) flag() bool {

@@ -27,7 +27,7 @@ func TestRunHasAFixedForm(t *testing.T) {
 	run.Name = SumOfName("Films/Amélie.mp4")
 	const released = "3e08d9bba82ddfab94b54fcf20cf46e5;00000000000000000000000000000000;2.10.0;1;bmFz;RmlsbXMvQW3DqWxpZS5ta3Y;" +
 		"videos;0123456789abcdef;3;0;f8e23a50062a2b57;;"
-	const want = released + ";;;;1;;0;0"
+	const want = released + ";;;;1;;0;0;0"
 	if got := run.String(); got != want {
 		t.Errorf("got %s", got)
 	}
@@ -40,7 +40,8 @@ func TestRunHasAFixedForm(t *testing.T) {
 	}
 	unspread := run
 	unspread.Spread = SpreadUnknown
-	if parsed, err := ParseRun(released); err != nil || *parsed != unspread {
+	unspread.MayBeSplit = true
+	if parsed, err := ParseRun(released); err != nil || *parsed != unspread || parsed.String() != released {
 		t.Errorf("parsed the form of 0.12.0 as %+v, %v", parsed, err)
 	}
 	for _, change := range [][2]string{{";3;0;", ";0;1;"}, {";3;0;", ";1000001;0;"}, {";3;0;", ";1;0;"}, {"2.10.0", "2.10"}, {run.ID, "../x"}} {
@@ -139,6 +140,7 @@ func TestRunKeepsAllFieldsOfItsOrigin(t *testing.T) {
 	run.Results = 2
 	run.Name = SumOfName("1.mp4")
 	run.IsRetained = true
+	run.Resent = 0xabc
 	if parsed := RunOf(RunTag + run.String()); parsed == nil || *parsed != run || first.Spread != SpreadAll || run.Spread != SpreadUnknown {
 		t.Errorf("%+v is parsed as %+v, after %+v", run, parsed, first)
 	}

@@ -277,6 +277,7 @@ func setOrder(h http.Header, first link.Offer) {
 func (c *Client) asSent(o link.Offer, to *peer) link.Offer {
 	if to.ignoresPositions.Load() {
 		o.Position = spool.Position{}
+		o.Resent = 0
 	}
 	if o.Run != nil && fsm.CheckIdent(o.Run.Pool) != nil { // like malformed hops, it must not block the file
 		o.Run = nil

@@ -189,7 +189,7 @@ func TestConnectionLimitIsRefused(t *testing.T) {
 	})
 }
 
-func TestRetryAndDeletedOriginalsReachTheInboxInABatch(t *testing.T) {
+func TestFieldsOfJobsReachTheInboxInABatch(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		in := newFakeInbox(t)
@@ -197,6 +197,7 @@ func TestRetryAndDeletedOriginalsReachTheInboxInABatch(t *testing.T) {
 		client := newTestClient(t)
 		all := offers(3, 10)
 		all[1].Retry = 0xabc
+		all[1].Resent = 0xdef
 		all[2].Deleted = spool.PathSums("").With("film.avi")
 		if _, err := client.Put(t.Context(), to, all[0]); err != nil { // the response announces compact batches
 			t.Fatal(err)
@@ -205,7 +206,7 @@ func TestRetryAndDeletedOriginalsReachTheInboxInABatch(t *testing.T) {
 			t.Fatal(len(in.arrivals), err)
 		}
 		for i, a := range in.arrivals {
-			if a.Retry != all[i].Retry || a.Deleted != all[i].Deleted {
+			if a.Retry != all[i].Retry || a.Resent != all[i].Resent || a.Deleted != all[i].Deleted {
 				t.Errorf("%s arrived as %+v", all[i].Name, a)
 			}
 		}

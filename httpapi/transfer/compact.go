@@ -193,7 +193,7 @@ func appendDelta(b []byte, previous, s string) []byte {
 func fitsCompact(offers []link.Offer) bool {
 	const markBytes = 35 // the longest text of a watermark, with its separator
 	for _, o := range offers {
-		describesJob := o.Run != nil || o.Retry != 0 || o.Deleted != ""
+		describesJob := o.Run != nil || o.Retry != 0 || o.Resent != 0 || o.Deleted != ""
 		needsHeaders := o.Wins || o.IDSeed != "" || describesJob
 		if needsHeaders || max(len(o.Name), len(o.Hops), len(o.Settled)*markBytes) > maxFieldBytes {
 			return false

@@ -35,8 +35,8 @@
 //
 // "Relay-Run: <run>" states the [spool.Run] of a result. A collector ignores it unless the run is anonymous, or the
 // sender may collect for its pool. An inbox that publishes runs whole responds to the last result with 409
-// "run-incomplete" until it has the others. "Relay-Retry: <hex>" and "Relay-Deleted: <sums>" state [spool.Arrival.Retry]
-// and [spool.Arrival.Deleted] of a job. A compact batch cannot state these three.
+// "run-incomplete" until it has the others. "Relay-Retry: <hex>", "Relay-Resent: <hex>" and "Relay-Deleted: <sums>" state
+// the fields of a job's [spool.Arrival] that have these names. A compact batch cannot state these four headers.
 //
 // # Batches
 //

@@ -29,6 +29,7 @@ const (
 	headerIDSeed            = "Relay-File-Seed"
 	headerRun               = "Relay-Run"
 	headerRetry             = "Relay-Retry"
+	headerResent            = "Relay-Resent"
 	headerDeleted           = "Relay-Deleted"
 	headerHops              = "Relay-Hops"
 	headerSender            = "Relay-Sender"  // applies to the whole request: the name that the sender states
@@ -106,6 +107,9 @@ func (o offerHeaders) each(add func(name, value string)) {
 	if o.PossibleDuplicate {
 		add(headerPossibleDuplicate, formatBool(true))
 	}
+	if o.Resent != 0 {
+		add(headerResent, strconv.FormatUint(o.Resent, 16))
+	}
 	if o.Retry != 0 {
 		add(headerRetry, strconv.FormatUint(o.Retry, 16))
 	}
@@ -142,7 +146,8 @@ func parseOffer(h http.Header) (offerHeaders, error) {
 	p.read(headerExecutable, func(s string) (err error) { o.Executable, err = parseBool(s); return })
 	p.read(headerIDSeed, func(s string) (err error) { o.IDSeed, err = parseIDSeed(s); return })
 	p.read(headerRun, func(s string) (err error) { o.Run, err = parseRun(s); return })
-	p.read(headerRetry, func(s string) (err error) { o.Retry, err = parseRetry(s); return })
+	p.read(headerRetry, func(s string) (err error) { o.Retry, err = parseSeq(s); return })
+	p.read(headerResent, func(s string) (err error) { o.Resent, err = parseSeq(s); return })
 	p.read(headerDeleted, func(s string) (err error) { o.Deleted, err = parseDeleted(s); return })
 	p.read(headerHops, func(s string) (err error) { o.Hops, err = parseHops(s); return })
 	p.read(headerPossibleDuplicate, func(s string) (err error) { o.PossibleDuplicate, err = parseBool(s); return })
@@ -180,6 +185,7 @@ var headerFormats = map[string]string{
 	headerIDSeed:            "32 lower-case hexadecimal digits, or an id from an outbox",
 	headerRun:               "the text that a worker states",
 	headerRetry:             "a hexadecimal number",
+	headerResent:            "a hexadecimal number",
 	headerDeleted:           "up to three hashes of 16 lower-case hexadecimal digits",
 	headerAfter:             "an idempotency key in quotes",
 	headerDigest:            "sha-256=:…:, with the base64 of the 32 bytes between the colons",
@@ -334,7 +340,7 @@ func parseRun(s string) (*spool.Run, error) {
 	return run, nil
 }
 
-func parseRetry(s string) (uint64, error) {
+func parseSeq(s string) (uint64, error) {
 	n, err := strconv.ParseUint(s, 16, 64)
 	if err != nil {
 		return 0, errMalformed

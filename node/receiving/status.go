@@ -153,7 +153,7 @@ func (r *role) runIssues(runs inbox.IncompleteRuns, now time.Time) (all []health
 		reason := fmt.Sprintf("the run of %q cannot be completed, because %s; its results are kept, because they may be the only copies",
 			run.Input, run.Cause)
 		remedy := "deliver the other results from the worker's outbox or its dead letters, or send the input again; " +
-			"to give up the results, delete " + run.Files
+			"to give up the run, move or delete its results, which are " + run.Files
 		return append(all, r.subject().Issue("stranded run", spool.Stuck(spool.CodeIncompleteRun, reason, remedy)))
 	}
 	if runs.Results == 0 || now.Sub(runs.Since) < runNoticeAge {

@@ -26,6 +26,31 @@ func TestUnreadInboxIsWaiting(t *testing.T) {
 	}
 }
 
+func TestOnlyAStrandedOrInterruptedRunIsAnAlarm(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	waiting := inbox.IncompleteRuns{Results: 2, Input: spool.Input{Path: "a.mov"}, Since: now.Add(-runNoticeAge)}
+	stranded := waiting
+	stranded.Stranded = inbox.StrandedRun{Input: "a.mov", Cause: "it is idle", Files: "/in/held.*"}
+	if got := new(role).runIssues(inbox.IncompleteRuns{Results: 2, Since: now}, now); len(got) > 0 {
+		t.Errorf("a run that is arriving has the issues %+v", got)
+	}
+	for _, c := range []struct {
+		runs   inbox.IncompleteRuns
+		status spool.Status
+		remedy string
+	}{
+		{waiting, spool.StatusWaiting, "nothing is needed"},
+		{stranded, spool.StatusStuck, "/in/held.*"},
+		{inbox.IncompleteRuns{Interrupted: "a.mov"}, spool.StatusStuck, "remove the cause"},
+	} {
+		got := new(role).runIssues(c.runs, now)
+		if len(got) != 1 || got[0].Status != c.status || !strings.Contains(got[0].Reason, "a.mov") || !strings.Contains(got[0].Remedy, c.remedy) {
+			t.Errorf("%+v has the issues %+v", c.runs, got)
+		}
+	}
+}
+
 func TestTreeInboxNeedsNoReader(t *testing.T) {
 	now := time.Now()
 	overdue := inbox.Unread{Files: 1, Oldest: now.Add(-inbox.ReaderTime), KeptUp: now.Add(-inbox.ReaderTime)}

@@ -106,11 +106,9 @@ func (in *Inbox) receive(a spool.Arrival, stage func(itemKey, spool.Arrival) (*s
 	if k.kind == keyPlain {
 		a.Key = k.stageName()
 	}
-	if a.Run != nil && a.Run.IsAnonymous {
-		a.Run = new(a.Run.ConfinedTo(k.id().Spool))
-	}
-	if a.Run != nil { // an outbox adds a suffix to a name that is in use there
-		a.Name = a.Run.Name.Restore(a.Name)
+	if a.Run != nil {
+		a.Name = a.Run.Name.Restore(a.Name) // an outbox adds a suffix to a name that is in use there
+		a.Run = new(in.cfg.runOf(k, a))
 	}
 	var claims *nameClaims
 	if in.runs.handles(k, a) {

@@ -62,11 +62,11 @@ func BenchmarkPublish(b *testing.B) {
 	}
 }
 
-// BenchmarkPublishRuns is BenchmarkPublish for the option results, with one result in each run.
+// BenchmarkPublishRuns is BenchmarkPublish for runs with one result.
 func BenchmarkPublishRuns(b *testing.B) {
 	for _, n := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			in := mustInbox(b, b.TempDir(), withResults)
+			in := mustInbox(b, b.TempDir())
 			text := string(make([]byte, 1024))
 			b.ResetTimer()
 			inParallel(b.N, n, func(i int) {

@@ -40,7 +40,9 @@
 //	index          index.go                holds the state of items in memory
 //	dirs           dirs.go                 holds the directories open
 //	health         status.go               remembers the causes of failures
-//	runStore       runs*.go                keeps one run of each job
+//	runStore       runs*.go                publishes the results of a run together, and keeps their records
+//	nameClaims     runs_names.go           decides which files a run may replace; runs_place.go numbers its names
+//	singles        singles.go              drops the repeats among the results that are published one by one
 //	withdrawals    withdrawals.go          lists the withdrawn files, and reserves their names
 //	replacements   replacements.go         repeats a new version that a consumer may have removed unread
 //	unreadScanner  unread.go               counts the unread files
@@ -122,11 +124,11 @@
 // S6 and S7. Otherwise the item was published, because only S6 removes a prepared file. Recovery
 // does not look for the file in the inbox, because the consumer may already have removed it.
 //
-// With [Config.Results], a result takes these steps instead of S4 to S9, and gets no row. Only the last result of a run
-// takes R2 to R5.
+// A result of a run takes these steps instead of S4 to S9, and gets no row. Only the last result takes R2 to R5. For the
+// exceptions, see singles.go.
 //
 //	R1 rename it to held.*, sync stage/, commit its record
-//	R2 check that the run is complete, and that its names are free or its own
+//	R2 check that the run is complete, and choose names that are free or its own
 //	R3 like R1, and commit that the run is being published and is the input's newest version
 //	R4 rename the run's results into the inbox, sync, commit their records
 //	R5 remove the results that the run lacks, sync, commit that the job is published
@@ -149,6 +151,7 @@
 //	           number  → the highest number given to a file (8); absent if none was
 //	           last    → k row: the last row that became DELIVERED, with its provenance
 //	           location  → 01 | identity of the inbox directory | identity of ledger.db
+//	           adopted → 01: the results of [Config.FormerResults] have their records
 //	           processed → 01 | k …: the items that were processed at the last Close
 //	prepared   k       → row        after S5, before S9
 //	delivered  k       → row        until settled or expired
@@ -183,6 +186,9 @@
 //	outputs  job       → version        the job is published
 //	         job path  → version        lists a result
 //	results  path      → resultRecord
+//	singles  hash      → singleRecord   for a week
+//
+// If differing runs of a job all count, each has a branch of its own in outputs; see runPlan.Variant.
 //
 // Only an inbox with [Config.AcknowledgeProcessed] writes location and processed.
 //

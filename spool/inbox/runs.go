@@ -48,9 +48,24 @@ type runPlan struct {
 	Place   placement    `json:"place,omitzero"`
 }
 
+// runOf returns the run that the inbox assumes for a result. It does not wait for results that may go to another inbox,
+// unless it has the option Results, with which version 0.12.0 waited too.
+func (c *Config) runOf(k itemKey, a spool.Arrival) spool.Run {
+	run := *a.Run
+	gathersByDefault := !c.Results && !c.AcknowledgeProcessed
+	switch {
+	case run.IsAnonymous:
+		return run.ConfinedTo(k.id().Spool)
+	case run.MayBeSplit && run.Results > 1 && gathersByDefault:
+		return run.Alone(a.Name)
+	}
+	return run
+}
+
 // planOf returns the plan of a result before R2.
 func (rs *runStore) planOf(run spool.Run) runPlan {
 	cfg := &rs.in.cfg
+	run.MayBeSplit = false // the ledger must store all fields
 	if cfg.Results || run.IsAnonymous {
 		run.Spread = spool.SpreadOne
 	}
@@ -71,7 +86,7 @@ func (p runPlan) jobKey() string { return p.jobKeyOf(cmp.Or(p.Variant, p.Run.Bra
 
 // repeatKeys returns the keys in the bucket outputs that make the run a repeat.
 func (p runPlan) repeatKeys() (keys []string) {
-	if p.Run.Spread == spool.SpreadOne {
+	if isOfReleasedLedger := p.Run.MayBeSplit; isOfReleasedLedger || p.Run.Spread == spool.SpreadOne {
 		return []string{p.jobKey()}
 	}
 	if p.Run.Results > 1 { // a result that is sent again cannot know the variant

@@ -56,6 +56,12 @@ var runScenarios = map[string]func(*testing.T) *runScenario{
 			movedRun("n", 4, "second", "n"),
 		)
 	},
+	"overtaken": func(t *testing.T) *runScenario {
+		return newRunScenario(t, withReplace, "1=late 2=first last=first",
+			movedRun("n", 2, "first", "2", "last"),
+			movedRun("m", 1, "late", "1", "last"),
+		)
+	},
 	"numbered": func(t *testing.T) *runScenario {
 		setting := func(c *Config) { c.Numbered = true }
 		return newRunScenario(t, setting, "p1=first p2=first p10=first p1=second",

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 
 	"go.etcd.io/bbolt"
 
@@ -85,7 +86,9 @@ func (b *runBatch) move(c *nameClaims, held heldRecord, index int) error {
 	wanted := r.publishedAs
 	name := p.Place.pathOf(wanted, index)
 	r.publishedAs = name
-	if err := b.rename(c, p.key().heldName(wanted), r); err != nil {
+	err = b.rename(c, p.key().heldName(wanted), r)
+	r.isSuperseded = errors.Is(err, errOvertaken)
+	if err != nil && !r.isSuperseded {
 		return err
 	}
 	disk.Crash(disk.PointPublishedSome)
@@ -100,23 +103,25 @@ func (b *runBatch) move(c *nameClaims, held heldRecord, index int) error {
 		Variant: p.Variant,
 		Run:     run.ID,
 		Version: run.Version,
+		Resent:  run.Resent,
 		Size:    r.size,
 		Digest:  r.digest,
 	}
 	return b.change(func(tx *bbolt.Tx) error {
-		if err := forgetResult(tx, name); err != nil {
-			return err
+		if !r.isSuperseded {
+			if err := recordResult(tx, name, result); err != nil {
+				return err
+			}
 		}
 		return errors.Join(
-			writeRecord(tx, bucketResults, name, result),
-			writeRecord(tx, bucketOutputs, result.outputKey(name), run.Version),
 			deleteRecord(tx, bucketHeld, string(p.key())+wanted),
 			updateRecord(tx, bucketRuns, string(p.key()), func(r *runRecord) { r.Moved++ }),
 		)
 	})
 }
 
-// rename moves a held result to the path in its row. If its stage file is gone, an earlier call has done so.
+// rename moves a held result to the path in its row. If its stage file is gone, an earlier call has done so. It returns
+// errOvertaken if it drops the result.
 func (b *runBatch) rename(c *nameClaims, entry string, r row) error {
 	in := b.runs.in
 	stage, root := in.dirs.stage, in.dirs.root
@@ -137,6 +142,10 @@ func (b *runBatch) rename(c *nameClaims, entry string, r row) error {
 	}
 	if err != nil {
 		return err
+	}
+	if claimed.yields {
+		b.obsolete = append(b.obsolete, entry)
+		return errOvertaken
 	}
 	if claimed.obstacle != "" {
 		if err := b.removeObstacle(c, claimed.obstacle); err != nil {
@@ -177,6 +186,7 @@ func (b *runBatch) removeResult(name string) error {
 	if err := b.runs.in.replacements.releasePath(name); err != nil {
 		return err
 	}
+	b.runs.in.counts.obsoleted.Add(1)
 	return disk.RemoveIfExists(b.runs.in.dirs.root, name)
 }
 
@@ -202,6 +212,14 @@ func (b *runBatch) removeObstacle(c *nameClaims, entry string) error {
 		return err
 	}
 	return ledgerFault(root.Sync())
+}
+
+// recordResult replaces the records of the result at a path.
+func recordResult(tx *bbolt.Tx, name string, result resultRecord) error {
+	if err := forgetResult(tx, name); err != nil {
+		return err
+	}
+	return errors.Join(writeRecord(tx, bucketResults, name, result), writeRecord(tx, bucketOutputs, result.outputKey(name), result.Version))
 }
 
 // forgetResult deletes the records of the result at a path.
@@ -243,16 +261,38 @@ func (b *runBatch) removeStale(c *nameClaims) error {
 	for _, r := range b.published {
 		unrecorded[r.publishedAs] = true
 	}
+	folded, err := b.foldedPaths(c.runPlan)
+	if err != nil {
+		return err
+	}
 	return b.runs.eachObsolete(c.runPlan, prefix, func(outputKey, name string, result resultRecord) error {
 		if unrecorded[name] {
 			return nil
 		}
-		if name != "" {
+		if name != "" && !folded[strings.ToLower(name)] {
 			if err := b.removeUnchanged(c, name, result); err != nil {
 				return err
 			}
 		}
 		return b.change(forgetOutput(outputKey))
+	})
+}
+
+// foldedPaths returns the paths that a run has published, in lower case, if the inbox ignores case. A message may have
+// entered a directory of another spelling, where the record of an old result would find it.
+func (b *runBatch) foldedPaths(p runPlan) (map[string]bool, error) {
+	if !b.runs.ignoresCase() {
+		return nil, nil
+	}
+	folded := map[string]bool{}
+	for _, r := range b.published {
+		folded[strings.ToLower(r.publishedAs)] = true
+	}
+	return folded, eachRecord(b.runs.ledger(), bucketOutputs, p.jobKey(), func(outputKey string, version spool.Version) error {
+		if version == p.Run.Version {
+			folded[strings.ToLower(outputKey[jobKeyBytes:])] = true
+		}
+		return nil
 	})
 }
 

@@ -90,6 +90,7 @@ type inputRecord struct {
 	At      time.Time     `json:"at"`
 	// Version 0.12.0 stored none of the next fields. Place is the latest placement that was not zero.
 	Root     spool.InputID  `json:"root,omitempty"`
+	Entry    spool.PoolSum  `json:"entry,omitempty"` // see [spool.Run.EntryPool]
 	IsCopied bool           `json:"copied,omitempty"`
 	Source   spool.NameSum  `json:"source,omitempty"`
 	Deleted  spool.PathSums `json:"deleted,omitempty"`
@@ -124,6 +125,7 @@ type resultRecord struct {
 	Variant spool.Branch  `json:"variant,omitempty"`
 	Run     string        `json:"run,omitempty"`
 	Version spool.Version `json:"version,omitzero"`
+	Resent  uint64        `json:"resent,omitempty"`
 	Size    int64         `json:"size"`
 	Digest  spool.Digest  `json:"sha256"`
 	// First takes the place of all other fields but Size and Digest in the record of a [FormerResult].

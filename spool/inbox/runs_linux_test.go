@@ -25,6 +25,28 @@ func TestRunsFollowTheRuleForSpellings(t *testing.T) {
 	}
 }
 
+func TestMessageIsNotRemovedUnderItsOldSpelling(t *testing.T) {
+	in := mustFoldingInbox(t, ConflictUpdate)
+	movedRun("guide.zip", 1, "same", "Images/map").mustSend(t, in)
+	mustRemove(t, in.cfg.Dir, "Images/map")
+	movedRun("guide.zip", 1, "same", "images/map").with(resent).mustSend(t, in)
+	wantTree(t, in.cfg.Dir, "Images/map=same")
+}
+
+func TestIdenticalFileIsAdoptedOnlyIfItIsAnOutput(t *testing.T) {
+	dir := mustTagDir(t)
+	in := mustInbox(t, dir)
+	output := arrival(testID(1), "a.mp4", "same")
+	output.IDSeed = spool.IDSeed(strings.Repeat("a", 32))
+	_, err := put(in, output, "same")
+	wantErr(t, "the output", err, nil)
+	mustWrite(t, filepath.Join(dir, "b.mp4"), "same")
+	newTestRun("a.mov", 1, "same", "a.mp4").mustSend(t, in)
+	newTestRun("a.mov", 2, "new", "a.mp4").mustSend(t, in)
+	newTestRun("b.mov", 1, "same", "b.mp4").wantRejected(t, in, spool.ErrResultName, "no recorded result")
+	wantTree(t, dir, "a.mp4=new b.mp4=same")
+}
+
 // stageSpace is a directory whose disk has room for a number of bytes in stage/.
 type stageSpace struct {
 	disk.Dir
@@ -67,6 +89,22 @@ func TestFullInboxEvictsOnlyIdleRuns(t *testing.T) {
 	wantErr(t, "drop", upload.Drop(), nil)
 	slow.mustSend(t, in, 1, 2)
 	want(t, "files", len(entriesOf(t, dir)), 4)
+}
+
+func TestInboxBelowItsReserveEvictsWithoutAnUpload(t *testing.T) {
+	dir := t.TempDir()
+	clock, advance := withClock()
+	in := mustInbox(t, dir, clock, func(c *Config) { c.ReserveBytes = 100 })
+	newTestRun("a", 1, strings.Repeat("x", 100), "a1", "a2").mustSend(t, in, 0)
+	advance(runIdleTime)
+	in.checkDisk()
+	want(t, "held results on a disk with space", in.Stats().Incomplete.Results, 1)
+	_ = in.publisher.runBetweenGroups(func() error {
+		in.dirs.stage = stageSpace{in.dirs.stage, 150}
+		return nil
+	})
+	in.checkDisk()
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
 // watchedReads is a directory that reports each file that is opened for reading.

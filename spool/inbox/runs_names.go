@@ -16,8 +16,12 @@ import (
 // maxRememberedDigests is the number of small files whose digests one run keeps in memory.
 const maxRememberedDigests = 1 << 14
 
-// errVariant marks the name of a differing result of the same job.
-var errVariant = errors.New("another inbox of the job has made a different result")
+var (
+	// errVariant marks the name of a differing result of the same job.
+	errVariant = errors.New("another inbox of the job has made a different result")
+	// errOvertaken marks the name of a later message, in an inbox that replaces files.
+	errOvertaken = errors.New("the result of a later input has that name")
+)
 
 // nameClaims decides which names one run may take. It changes nothing. One goroutine uses it at a time.
 type nameClaims struct {
@@ -31,6 +35,7 @@ type nameClaims struct {
 type claim struct {
 	replaces bool   // the file at its path
 	obstacle string // an entry with only obsolete results, which must be removed first; usually ""
+	yields   bool   // the file at its path stays; the run's other results are still needed
 }
 
 // isMessage reports whether a name in use makes the run choose another name.
@@ -62,7 +67,11 @@ func (c *nameClaims) claim(name string, content spool.Digest) (claim, error) {
 	case !st.Mode.IsRegular():
 		return c.claimObstacle(name, name, nil, "the inbox has a directory or link of that name")
 	}
-	return claim{replaces: true}, c.checkFile(name, st, &content)
+	err = c.checkFile(name, st, &content)
+	if errors.Is(err, errOvertaken) {
+		return claim{yields: true}, nil
+	}
+	return claim{replaces: true}, err
 }
 
 func (c *nameClaims) diskError(name string, err error) error {
@@ -162,7 +171,10 @@ func (c *nameClaims) checkFile(name string, st disk.Stat, content *spool.Digest)
 	}
 	mayOverwrite := cfg.OnConflict == ConflictReplace && content != nil
 	if !isResult {
-		if isSame, err := c.isRedundant(name, st, content); isSame || mayOverwrite || err != nil {
+		if mayOverwrite {
+			return nil
+		}
+		if isSame, err := c.isRedundantOutput(name, st, content); isSame || err != nil {
 			return err
 		}
 		return takenError(c.Run, name, fmt.Sprintf("the inbox has a file %q that is no recorded result", name), remedyReplace)
@@ -184,7 +196,7 @@ func (c *nameClaims) checkFile(name string, st disk.Stat, content *spool.Digest)
 	}
 	if mayOverwrite && c.isMessage() {
 		if other.First.Sender == c.Run.First.Sender && existing.Version.LatestSeq() > c.Run.Version.LatestSeq() {
-			return errSuperseded
+			return errOvertaken
 		}
 		return nil
 	}
@@ -212,6 +224,18 @@ func (c *nameClaims) isRedundant(name string, st disk.Stat, content *spool.Diges
 	}
 	digest, err := c.digestOf(name, st)
 	return err == nil && digest == *content, err
+}
+
+// isRedundantOutput is isRedundant for a file without a record, which must also have the tag of an output. Any other file
+// may be an original that the command has copied, and the next version would destroy it.
+func (c *nameClaims) isRedundantOutput(name string, st disk.Stat, content *spool.Digest) (bool, error) {
+	in := c.runs.in
+	tag, err := in.tags.tagAt(in.dirs.root, name, name)
+	isOutput := strings.Contains(tag, spool.OnwardTag) || strings.Contains(tag, spool.PoolsTag)
+	if err != nil || !isOutput {
+		return false, ledgerFault(err)
+	}
+	return c.isRedundant(name, st, content)
 }
 
 // isUnchanged reports whether a file still has the content of a result. Programs that edit tags may keep the size and the

@@ -69,7 +69,7 @@ func (r resultRecord) relationTo(p runPlan, input inputRecord) relation {
 		}
 		return resultForeign
 	}
-	switch order := r.Version.Compare(run.Version); {
+	switch order := r.compareVersion(run, input); {
 	case order < 0:
 		return resultObsolete
 	case order > 0:
@@ -80,6 +80,16 @@ func (r resultRecord) relationTo(p runPlan, input inputRecord) relation {
 		return resultVariant
 	}
 	return resultObsolete
+}
+
+// compareVersion orders a result and a run of one input. A retry or a move of a job concerns only the pool that has got it
+// from the sender, so it does not make the results of another such pool older.
+func (r resultRecord) compareVersion(run spool.Run, input inputRecord) int {
+	if r.Input == run.Owner() || input.Entry == run.EntryPool() {
+		return r.Version.Compare(run.Version)
+	}
+	sent := spool.Version{Position: r.Version.Position, Resend: r.Resent}
+	return sent.Compare(spool.Version{Position: run.Version.Position, Resend: run.Resent})
 }
 
 // hasInputOf reports whether a result of the given input belongs to the run's input, whichever pools the two have passed.

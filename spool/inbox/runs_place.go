@@ -139,10 +139,14 @@ func (c *nameClaims) sharedDir(last row) (string, error) {
 	return shared, err
 }
 
+func (rs *runStore) ignoresCase() bool {
+	root := rs.in.dirs.root
+	return root.IgnoresCase || disk.HasWindowsNames(root)
+}
+
 // checkTwins rejects a run in which two paths differ only in case, if the inbox ignores case.
 func (c *nameClaims) checkTwins(last row) error {
-	root := c.runs.in.dirs.root
-	if ignoresCase := root.IgnoresCase || disk.HasWindowsNames(root); !ignoresCase || c.Run.Results == 1 {
+	if !c.runs.ignoresCase() || c.Run.Results == 1 {
 		return nil
 	}
 	spellings := map[string]string{}

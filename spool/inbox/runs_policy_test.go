@@ -27,7 +27,13 @@ func (r testRun) with(change func(*spool.Run)) testRun {
 	return r
 }
 
-func resent(r *spool.Run)     { r.Version.Resend += 100 }
+func resent(r *spool.Run) {
+	r.Version.Resend += 100
+	r.Resent += 100
+}
+
+func retried(r *spool.Run)    { r.Version.Resend += 100 }
+func inPreviews(r *spool.Run) { r.Pool = "previews" }
 func inModeAll(r *spool.Run)  { r.Spread = spool.SpreadAll }
 func unretained(r *spool.Run) { r.IsRetained = false }
 
@@ -121,6 +127,60 @@ func TestReplaceLetsAMessageOverwriteAnother(t *testing.T) {
 	movedRun("state", 10, "repeat", "state").mustSend(t, in)
 	movedRun("pair", 19, "late", "1", "2").mustSend(t, in)
 	wantTree(t, dir, "1=B 2=B state=B")
+
+	movedRun("triple", 18, "late", "1", "2", "3").mustSend(t, in)
+	wantTree(t, dir, "1=B 2=B 3=late state=B")
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+}
+
+func TestResultsOfAReleasedWorkerDoNotWaitForEachOther(t *testing.T) {
+	released := func(r *spool.Run) {
+		r.MayBeSplit = true
+		r.Spread = spool.SpreadUnknown
+		r.IsRetained = false
+	}
+	for _, newRun := range []func(string, uint64, string, ...string) testRun{newTestRun, movedRun} {
+		dir := t.TempDir()
+		in := mustInbox(t, dir)
+		for range 2 {
+			newRun("a.pdf", 1, "A", "1", "2", "3").with(released).mustSend(t, in, 0, 2) // another inbox has got the second result
+		}
+		wantTree(t, dir, "1=A 3=A")
+
+		dir = t.TempDir()
+		in = mustInbox(t, dir, withResults)
+		newRun("a.pdf", 1, "lost", "1", "2").with(released).mustSend(t, in, 0)
+		wantTree(t, dir, "")
+		newRun("a.pdf", 1, "A", "1", "2").with(released).mustSend(t, in)
+		want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+	}
+}
+
+func TestOnlyTheSendersVersionsTakeNamesFromAnotherPool(t *testing.T) {
+	dir := t.TempDir()
+	in := mustInbox(t, dir)
+	movedRun("order", 1, "billed", "order").mustSend(t, in)
+	movedRun("order", 1, "packed", "order").with(inPreviews).with(retried).mustSend(t, in)
+	movedRun("scan", 2, "text", "scan").with(retried).mustSend(t, in)
+	movedRun("scan", 2, "image", "scan").with(inPreviews).mustSend(t, in)
+	newTestRun("a.mov", 1, "film", "log").mustSend(t, in)
+	newTestRun("a.mov", 1, "preview", "log").with(inPreviews).with(retried).wantRejected(t, in, spool.ErrResultName, "in the pool videos")
+	wantTree(t, dir, "log=film order=billed order~2=packed scan=text scan~2=image")
+
+	addedInFront := movedRun("order", 1, "").with(resent).with(func(r *spool.Run) { r.Pool = "check" }).run
+	runOfJob(addedInFront.Onward("order", spool.ID{}), "checked", "order").mustSend(t, in)
+	addedBehind := newTestRun("a.mov", 1, "").with(retried).run
+	runOfJob(addedBehind.Onward("a.mp4", spool.ID{}), "two stages", "log").mustSend(t, in)
+	wantTree(t, dir, "log=two stages order=checked order~2=packed scan=text scan~2=image")
+}
+
+func TestRemovalOfAnOldResultIsNotTheWorkOfAConsumer(t *testing.T) {
+	in := mustInbox(t, t.TempDir())
+	newTestRun("a.mov", 1, "1", "a.avi").mustSend(t, in)
+	countFiles(in)
+	newTestRun("a.mov", 2, "2", "a.mp4").mustSend(t, in)
+	countFiles(in)
+	want(t, "a consumer is behind", in.Stats().Behind(time.Now().Add(2*ReaderTime)), false)
 }
 
 func TestAnonymousRunIsPublishedWhole(t *testing.T) {
@@ -179,18 +239,18 @@ func TestFormerResultsAreAdoptedOnProof(t *testing.T) {
 			return err
 		}
 	}
-	for name, text := range map[string]string{"a": "old", "edited": "fix", "other": "old", "same": "new", "unknown": "old"} {
+	for name, text := range map[string]string{"a": "old", "edited": "fix", "other": "old", "unknown": "old"} {
 		mustWrite(t, filepath.Join(dir, name+".mp4"), text)
 	}
 	in := mustInbox(t, dir, withHistory)
-	newTestRun("same.mov", 1, "new", "same.mp4").mustSend(t, in)
+	newTestRun("first.mov", 1, "new", "first.mp4").mustSend(t, in)
 	mustClose(t, in)
 	in = mustInbox(t, dir, withHistory)
 	newTestRun("a.mov", 1, "new", "a.mp4").mustSend(t, in)
 	newTestRun("edited.mov", 1, "new", "edited.mp4").wantRejected(t, in, spool.ErrResultName, "was changed")
 	newTestRun("other.nfo", 1, "new", "other.mp4").wantRejected(t, in, spool.ErrResultName, `"other.mov"`)
 	newTestRun("unknown.mov", 1, "new", "unknown.mp4").wantRejected(t, in, spool.ErrResultName, "the option replace")
-	wantTree(t, dir, "a.mp4=new edited.mp4=fix other.mp4=old same.mp4=new unknown.mp4=old")
+	wantTree(t, dir, "a.mp4=new edited.mp4=fix first.mp4=new other.mp4=old unknown.mp4=old")
 	want(t, "searches of the history", calls, 1)
 }
 
@@ -198,7 +258,6 @@ func TestNewerVersionTakesNamesOnAnyWayButRemovesOnlyOnItsOwn(t *testing.T) {
 	for _, newRun := range []func(string, uint64, string, ...string) testRun{newTestRun, movedRun} {
 		dir := t.TempDir()
 		in := mustInbox(t, dir)
-		inPreviews := func(r *spool.Run) { r.Pool = "previews" }
 		newRun("a.mov", 1, "film", "a.mp4", "a.srt").mustSend(t, in)
 		newRun("a.mov", 1, "preview", "a.jpg").with(inPreviews).mustSend(t, in)
 		newRun("a.mov", 1, "preview 2", "a.png").with(inPreviews).with(resent).mustSend(t, in)

@@ -314,6 +314,7 @@ func (rs *runStore) recordInput(tx *bbolt.Tx, p runPlan) error {
 			First:    run.First,
 			Pool:     run.Pool,
 			Root:     run.Root,
+			Entry:    run.EntryPool(),
 			IsCopied: run.IsCopied,
 			Source:   run.Source,
 			Deleted:  run.Deleted,

@@ -71,6 +71,7 @@ type counts struct {
 	firstBeside atomic.Pointer[[2]string] // the two paths of the first update that has met another file
 
 	withdrawn atomic.Int64 // files that senders have withdrawn, and that have not returned
+	obsoleted atomic.Int64 // results that the inbox itself has removed
 	receiving atomic.Int64 // uploads in flight
 }
 
@@ -209,6 +210,9 @@ func (in *Inbox) checkDisk() {
 	in.health.access.Store(&denied)
 	in.obstacles.recheck()
 	in.restoreOverdue()
+	if in.counts.diskStatus.Load().full != "" { // the senders may have stopped offering files
+		in.runs.evict()
+	}
 	in.runs.check()
 	in.replacements.check()
 	in.scanner.step()

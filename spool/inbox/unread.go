@@ -101,6 +101,7 @@ type inboxScan struct {
 	expected        int64       // files that the scan must find if none was removed
 	withdrawn       int64       // total of withdrawn files at the start of the scan
 	withdrawnBefore int64       // the same for the previous scan
+	obsoleted       int64       // total of results that the inbox had removed at the start of the scan
 	hasLostOldest   bool        // the oldest file of the previous scan is gone
 }
 
@@ -152,6 +153,7 @@ func (s *unreadScanner) begin() error {
 	next := inboxScan{changed: st.MTime, quiet: time.Since(st.MTime) > quietTime, published: s.counts.published.Load()}
 	next.withdrawn = s.counts.withdrawn.Load()
 	next.withdrawnBefore = previous.withdrawn
+	next.obsoleted = s.counts.obsoleted.Load()
 	next.first = previous.changed.IsZero()
 	if !next.first {
 		next.newlyPublished = next.published - previous.published
@@ -159,7 +161,8 @@ func (s *unreadScanner) begin() error {
 	}
 	if name := previous.oldest.name; name != "" {
 		st, err := s.root.Stat(name)
-		next.hasLostOldest = errors.Is(err, fs.ErrNotExist)
+		mayBeOwnRemoval := s.counts.obsoleted.Load() != previous.obsoleted
+		next.hasLostOldest = errors.Is(err, fs.ErrNotExist) && !mayBeOwnRemoval
 		switch {
 		case err == nil:
 			next.oldest.update(name, st)

@@ -99,6 +99,11 @@ func (f *File) Position() spool.Position {
 	return spool.Position{Run: cmp.Or(record.run, o.ids.numbers[record.first.epoch]), Seq: record.first.seq}
 }
 
+// ResendSeq returns [spool.Arrival.Resent] for the file.
+func (f *File) ResendSeq() uint64 {
+	return f.item.queue.o.positions.recordOf(f.item.digestID()).resend.seq
+}
+
 func (k fileKey) String() string { return bodyName(spool.ID{Epoch: k.epoch, Seq: k.seq}) }
 
 func parseFileKey(text string) (k fileKey, ok bool) {

@@ -67,6 +67,7 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 		MTime:             f.item.MTime,
 		Hops:              spool.HopsOf(tag),
 		Position:          src.Position(),
+		Resent:            src.ResendSeq(),
 		PossibleDuplicate: f.duplicate || mayHaveRun || spool.PossibleDuplicate(tag),
 		IDSeed:            spool.OnwardSeed(tag),
 	}

@@ -63,7 +63,7 @@ func (s *statement) intended(result string) string {
 }
 
 // tagLine returns the line of a file's tag, or "". All files of the output must have been added. isFollowed reports that
-// the input's sender retains it until the output is delivered. Only the sender of a worker's job can also repeat it.
+// the input's sender retains it until the output is delivered. Only the outbox of a worker's job can also repeat it.
 func (s *statement) tagLine(target string, isFollowed bool) string {
 	if !s.covers(target) {
 		return ""
@@ -71,7 +71,7 @@ func (s *statement) tagLine(target string, isFollowed bool) string {
 	run := s.run
 	run.IsLast = target == s.last
 	run.Name = spool.SumOfName(s.intended(target))
-	run.IsRetained = isFollowed && s.isOfWorker
+	run.IsRetained = isFollowed && s.isOfWorker && !run.IsAnonymous
 	if s.isSplit && run.Results > 1 {
 		run = run.Alone(target)
 	}

@@ -44,7 +44,7 @@ func TestEveryOutputHasARunButOnlyAFollowedJobIsRetained(t *testing.T) {
 	for _, c := range []struct {
 		tag                    string
 		isFollowed, isRetained bool
-	}{{"", true, false}, {jobTag("a", nil), false, false}, {jobTag("a", nil), true, true}} {
+	}{{"", true, false}, {spool.WorkerTag + "videos", true, false}, {jobTag("a", nil), false, false}, {jobTag("a", nil), true, true}} {
 		s := newStatement(c.tag, "a")
 		s.add("1")
 		s.add("2")
