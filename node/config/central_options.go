@@ -23,7 +23,7 @@ const (
 	OptionBySender  = "by-sender" // each sender has a directory
 	OptionProcessed = "processed" // a sender retains a file until it is processed
 	OptionWorker    = "worker"    // senders also move unfinished files to other workers
-	OptionResults   = "results"   // the inbox keeps one complete, current run of each job
+	OptionResults   = "results"   // a job fails if the name of its result is taken
 )
 
 // OptionsByCluster maps a cluster to the names of the options of its inbox.

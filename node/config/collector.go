@@ -42,7 +42,7 @@ type Collector struct {
 	Subdirectories bool `setting:"subdirectories"`
 	// Tree also accepts hidden files, empty directories and the executable bit. It implies Subdirectories.
 	Tree bool `setting:"tree"`
-	// Results keeps one complete, current run of each job that sends its results here. It implies Subdirectories.
+	// Results fails the job of a moved file if the name of its result is taken. It implies Subdirectories.
 	Results bool `setting:"results"`
 	// BySender publishes each file in a directory that has the name of its sender.
 	BySender bool `setting:"by_sender"`
@@ -347,8 +347,8 @@ func checkResults(k checker, col Collector) {
 	reject(col.Numbered, "numbered", "numbered", "numbered")
 }
 
-// warnOfOwnResults warns of each inbox whose files a copied directory sends on. That is intended on a node that forwards
-// files, and the configuration does not say whether a cluster is a pool.
+// warnOfOwnResults warns of each inbox whose files a copied directory sends on, if no tag can mark them as results. That is
+// intended on a node that forwards files, and the configuration does not say whether a cluster is a pool.
 func (c Config) warnOfOwnResults(k checker, u Uploader) {
 	if u.Copy == "" || c.source.probes.isHung(u.Copy) {
 		return
@@ -361,6 +361,9 @@ func (c Config) warnOfOwnResults(k checker, u Uploader) {
 		if err != nil || !filepath.IsLocal(below) || (below != "." && !selection.Reaches(below+"/a")) {
 			continue
 		}
+		if !c.isOnWindows() && SupportsProcessed(col.Spool) {
+			continue
+		}
 		remedy := "use a directory outside it for the inbox, or select only the originals with the option match"
 		switch {
 		case len(u.Match) > 0:
@@ -368,7 +371,8 @@ func (c Config) warnOfOwnResults(k checker, u Uploader) {
 		case below != ".":
 			remedy = "use a directory outside it for the inbox, or add the option " + message.ShellWord("exclude=/"+below+"/") + " to --copy"
 		}
-		k.problem("copy", remedy, "the copied directory %s includes the inbox %s; if workers send their results there, each result becomes a new job",
+		k.problem("copy", remedy, "the copied directory %s includes the inbox %s, which has no extended attributes; "+
+			"if workers send their results there, each result becomes a new job",
 			u.Copy, col.Spool)
 	}
 }

@@ -40,7 +40,7 @@ func TestResultsIsChecked(t *testing.T) {
 	}
 }
 
-func TestCopiedDirectoryThatIncludesAnInboxIsWarnedOf(t *testing.T) {
+func TestCopiedDirectoryThatIncludesAnInboxWithoutTagsIsWarnedOf(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ inbox, settings, want string }{
 		{"films/mp4", "subdirectories: true", "exclude=/mp4/"},
@@ -55,11 +55,15 @@ func TestCopiedDirectoryThatIncludesAnInboxIsWarnedOf(t *testing.T) {
 			mustMkdir(t, filepath.Join(dir, name))
 		}
 		const format = "data_dir: state\nuploaders: [ { copy: films, nexthop: [ { match: '', cluster: videos } ], %s } ]\n" +
-			"collectors: [ { cluster: done, spool: %s, results: true } ]"
+			"collectors: [ { cluster: done, spool: %s } ]"
 		cfg, err := loadText(t, dir, fmt.Sprintf(format, c.settings, c.inbox))
 		if err != nil {
 			t.Fatal(err)
 		}
+		if got := cfg.SelectionWarnings(); len(got) > 0 && SupportsProcessed(dir) {
+			t.Errorf("%+v with tags: got %v", c, got)
+		}
+		cfg.source.system = message.Windows
 		if got := cfg.SelectionWarnings(); (len(got) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%+v: got %v", c, got)
 		}

@@ -40,7 +40,7 @@ const OPTION_EFFECTS = {
   replace: 'a new file replaces a file of the same name',
   'by-sender': 'each sender has a directory',
   processed: 'senders keep each file until it is processed',
-  results: 'one current result is kept for each job of a pool',
+  results: 'a job fails if the name of its result is taken',
 };
 
 // optionsWhere returns the options that pass a test, by cluster. It omits a cluster that has none.

@@ -159,12 +159,9 @@ func (f flows) printInbox(w io.Writer, s setup.Spool) {
 		if col.BySender {
 			printLine(w, "", "each sender gets its own subdirectory")
 		}
-		switch replaces := col.HasOption(config.OptionReplace); {
-		case col.Results && replaces:
-			printLine(w, "", "it keeps the current results of each job, and overwrites any file that is no result")
-		case col.Results:
-			printLine(w, "", "it keeps the current results of each job, and overwrites no other file")
-		case replaces:
+		if col.Results {
+			printLine(w, "", "a job fails if the result of another input has the name of its result")
+		} else if col.HasOption(config.OptionReplace) {
 			printLine(w, "", "a new file replaces a file with the same name")
 		}
 	}

@@ -128,7 +128,7 @@ func createPool(ctx context.Context, c *cli.Call, name string) error {
 	return nil
 }
 
-// adviseOnResults recommends settings for the cluster of the results. It prints nothing if the node cannot list the clusters.
+// adviseOnResults recommends a mode for the cluster of the results. It prints nothing if the node cannot list the clusters.
 func adviseOnResults(ctx context.Context, c *cli.Call, inv setup.Invitation) {
 	table, err := c.Node.Clusters(ctx, 0, 0)
 	if err != nil || len(inv.Send) == 0 {
@@ -139,25 +139,6 @@ func adviseOnResults(ctx context.Context, c *cli.Call, inv setup.Invitation) {
 	if risk := httpapi.ResultsModeRisk(name, cluster.Mode, len(cluster.Collectors)); risk != "" {
 		fmt.Fprintf(c.Stderr, "note: %s; if one inbox is enough, run %s\n", risk, c.Suggest("clusters", "set", name, "--mode", "one"))
 	}
-	if !cluster.InvitesWorkers && lacksResultsOption(queryInboxes(ctx, c.Node), name) {
-		option := name + "," + config.OptionResults
-		if len(cluster.Collectors) == 0 {
-			option = name + "=DIRECTORY," + config.OptionResults
-		}
-		fmt.Fprintf(c.Stderr, "note: to keep one current result for each input, run %s on the machine that receives the results\n",
-			cli.Suggest("add", "--collect", option))
-	}
-	if !cluster.InvitesWorkers && len(cluster.Collectors) > 1 {
-		fmt.Fprintln(c.Stderr, "note: in mode one, the option results suits only jobs with a single result, because a run must reach one inbox")
-	}
-}
-
-// lacksResultsOption reports whether no inbox of a cluster is known to have the option results. The inbox of a worker
-// cannot use it, because the results are the jobs of the next pool.
-func lacksResultsOption(inboxes []httpapi.Spool, cluster string) bool {
-	return !slices.ContainsFunc(inboxes, func(s httpapi.Spool) bool {
-		return s.Inbox.Cluster == cluster && (slices.Contains(s.Options, config.OptionResults) || slices.Contains(s.Options, config.OptionWorker))
-	})
 }
 
 func describeWorkInvitation(c *cli.Call, inv setup.Invitation, token httpapi.Token) {

@@ -115,10 +115,11 @@ func nextSteps(p setup.Plan, r setup.Result, s *launch.Started) (steps, optional
 
 // firstInvitation returns the flags that invite the other end of a plan's first directory, or "" if it has no directory.
 func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
+	results := resultsCluster(cfg)
 	switch sources := slices.Concat(p.Outboxes(), p.CopyDirs); {
-	case len(sources) > 0 && resultsCluster(cfg) != "":
+	case len(sources) > 0 && results != "" && results != sources[0].Cluster:
 		purpose = "Invite the workers that process these files"
-		flags = "--work " + config.ShellWord(sources[0].Cluster) + " --send " + config.ShellWord(resultsCluster(cfg))
+		flags = "--work " + config.ShellWord(sources[0].Cluster) + " --send " + config.ShellWord(results)
 	case len(p.Collect) > 0:
 		purpose = "Invite a machine that sends files here"
 		flags = "--send " + config.ShellWord(p.Collect[0])
@@ -135,10 +136,12 @@ func firstInvitation(p setup.Plan, cfg config.Config) (purpose, flags string) {
 	return purpose, flags
 }
 
-// resultsCluster returns the cluster of the first inbox with the option results, or "".
+// resultsCluster returns the cluster of the first inbox that is probably for results, or "". A node that copies only some
+// files of a library, and receives others, is taken for the centre of a farm.
 func resultsCluster(cfg config.Config) string {
+	selectsJobs := slices.ContainsFunc(cfg.Uploaders, func(u config.Uploader) bool { return u.Copy != "" && len(u.Match) > 0 })
 	for _, col := range cfg.Collectors {
-		if col.Results {
+		if col.Results || (selectsJobs && !col.Worker) {
 			return string(col.Cluster)
 		}
 	}

@@ -390,7 +390,7 @@ var optionEffects = map[string]string{
 	config.OptionBySender:  "has a directory for each sender in",
 	config.OptionProcessed: "has senders keep unprocessed files for",
 	config.OptionWorker:    "acts as a worker for",
-	config.OptionResults:   "keeps one run of each job in",
+	config.OptionResults:   "never renames results in",
 }
 
 // clustersWith returns the sorted clusters whose inboxes have an option.
