@@ -59,15 +59,7 @@ const (
 func (r resultRecord) relationTo(p runPlan, input inputRecord) relation {
 	run := p.Run
 	if !r.hasInputOf(run, input) {
-		isOlder := r.Version.LatestSeq() < run.Version.LatestSeq()
-		switch {
-		case !input.hasSourceOf(run):
-		case isOlder && run.Deleted.Has(input.First.Path):
-			return resultObsolete
-		case !isOlder && input.Deleted.Has(run.First.Path):
-			return resultNewer
-		}
-		return resultForeign
+		return r.relationToOtherInput(run, input)
 	}
 	switch order := r.compareVersion(run, input); {
 	case order < 0:
@@ -90,6 +82,24 @@ func (r resultRecord) compareVersion(run spool.Run, input inputRecord) int {
 	}
 	sent := spool.Version{Position: r.Version.Position, Resend: r.Resent}
 	return sent.Compare(spool.Version{Position: run.Version.Position, Resend: run.Resent})
+}
+
+// relationToOtherInput is relationTo for a result of another file. A job's statement of a deletion concerns only the
+// versions that were claimed before that job was claimed or retried.
+func (r resultRecord) relationToOtherInput(run spool.Run, input inputRecord) relation {
+	if !input.hasSourceOf(run) {
+		return resultForeign
+	}
+	claimed, runClaimed := r.Version.Position.Seq, run.Version.Position.Seq
+	isOfDeleted := run.Deleted.Has(input.First.Path) && claimed < run.Version.LatestSeq()
+	isRunOfDeleted := input.Deleted.Has(run.First.Path) && runClaimed < r.Version.LatestSeq()
+	switch {
+	case isOfDeleted && (!isRunOfDeleted || claimed < runClaimed):
+		return resultObsolete
+	case isRunOfDeleted:
+		return resultNewer
+	}
+	return resultForeign
 }
 
 // hasInputOf reports whether a result of the given input belongs to the run's input, whichever pools the two have passed.

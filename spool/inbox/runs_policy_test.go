@@ -302,6 +302,21 @@ func TestDeletedOriginalGivesUpItsNames(t *testing.T) {
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
 }
 
+func TestRetryOfADeletedOriginalGivesWayToItsSuccessor(t *testing.T) {
+	deleted := func() testRun { return newTestRun("film.avi", 1, "avi", "film.mp4").with(retried) }
+	successor := func() testRun {
+		return newTestRun("film.mkv", 5, "mkv", "film.mp4").with(func(r *spool.Run) { r.Deleted = r.Deleted.With("film.avi") })
+	}
+	for _, runs := range [][]testRun{{deleted(), successor()}, {successor(), deleted()}} {
+		dir := t.TempDir()
+		in := mustInbox(t, dir)
+		for _, run := range runs {
+			run.mustSend(t, in)
+		}
+		wantTree(t, dir, "film.mp4=mkv")
+	}
+}
+
 func TestSenderThatHasLostItsOutboxKeepsItsNames(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)
