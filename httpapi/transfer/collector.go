@@ -79,6 +79,8 @@ type CollectorConfig struct {
 	TakeOver func(spool.Takeover) (spool.Matches, error)
 	// Worker is nil unless the inbox has the option `worker`.
 	Worker Worker
+	// Replacement returns the present [Replacement] of the inbox. Nil stands for ReplacesNothing.
+	Replacement func(context.Context) Replacement
 	// IsClosing reports whether the server is waiting for its requests to end. Nil means that it never does.
 	IsClosing func() bool
 	// Jobs is nil unless the inbox acknowledges processed files.
@@ -190,6 +192,7 @@ func (c *Collector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerAcceptPost, acceptedBatches)
 	if err == nil || errors.Is(err, httpapi.ErrMethod) { // the latter is the response to methodWho
 		c.confirmTally(w, r)
+		c.stateReplacement(w, r)
 	}
 	isStranger := c.isStranger(r)
 	if err == nil && !isStranger {

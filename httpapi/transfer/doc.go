@@ -176,6 +176,11 @@
 // file whose name ends with a slash creates a directory. "Relay-Executable: ?1", or the flag 64 in a compact batch,
 // makes a file executable. A sender offers such entries to no other collector.
 //
+// # Outdated jobs
+//
+// A request RELAY-WHO with "Relay-Replacement: ?1" asks for the inbox's [Replacement]. The response to an authorized
+// sender has it in the same header.
+//
 // # Tallies
 //
 // The sender of a copied directory adds "Relay-Tally: <outbox id>=<rollbacks>.<files>" to its deliveries and to

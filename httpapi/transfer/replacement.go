@@ -23,14 +23,12 @@ const (
 	ReplacesJobs Replacement = "jobs"
 )
 
-// WithReplacement makes a collector state its Replacement on request. A worker may have to ask other inboxes for that.
-func WithReplacement(collector http.Handler, replacement func(context.Context) Replacement) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == methodWho && r.Header.Get(headerReplacement) == formatBool(true) {
-			w.Header().Set(headerReplacement, string(replacement(r.Context())))
-		}
-		collector.ServeHTTP(w, r)
-	})
+// stateReplacement responds to an authorized request for the Replacement. A worker may have to ask other inboxes for that.
+func (c *Collector) stateReplacement(w http.ResponseWriter, r *http.Request) {
+	isAsked := r.Method == methodWho && r.Header.Get(headerReplacement) == formatBool(true)
+	if isAsked && c.cfg.Replacement != nil && !c.isStranger(r) {
+		w.Header().Set(headerReplacement, string(c.cfg.Replacement(r.Context())))
+	}
 }
 
 // Replacement asks a collector for its Replacement. The request is safe for every kind of collector.

@@ -176,6 +176,7 @@ func (in *Inboxes) Open(
 		OutboxID:       r.outboxID,
 		TakeOver:       r.takeOver,
 		Worker:         r.worker,
+		Replacement:    func(ctx context.Context) transfer.Replacement { return in.replacement(ctx, r) },
 		IsClosing:      r.isClosing.Load,
 		Jobs:           in.newJobs(r, log),
 		Pause:          func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
@@ -183,7 +184,6 @@ func (in *Inboxes) Open(
 	if c.IsMirror() || c.Updates() {
 		handler = transfer.WithInboxID(handler, r.ledger.Load)
 	}
-	handler = transfer.WithReplacement(handler, func(ctx context.Context) transfer.Replacement { return in.replacement(ctx, r) })
 	r.server = access.NewServer(context.Background(), handler, log)
 	for _, ln := range listeners {
 		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)},
