@@ -1,6 +1,7 @@
 package copydir
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -57,21 +58,23 @@ func (in *Inputs) UncopiedVersion(name string) (size int64, exists bool) {
 }
 
 // DeletedBeside returns the deleted files whose results may have the names of a job's results: the files with its stem, and
-// then the latest deletions in its directory. After a start, it waits until the log is loaded.
+// then others in its directory, each the latest first. After a start, it waits until the log is loaded.
 func (in *Inputs) DeletedBeside(ctx context.Context, name string) (deleted spool.PathSums) {
 	select {
 	case <-in.loaded:
 	case <-ctx.Done():
 	}
 	records, names := in.snapshot()
-	candidates := names.withStemOf(name)
+	isPresent := func(other string) bool { return other == name || !isDeleted(records.LookUp(other)) }
+	others := slices.DeleteFunc(names.withStemOf(name), isPresent)
+	slices.SortStableFunc(others, func(a, b string) int { return cmp.Compare(records.LookUp(b).AbsentAt, records.LookUp(a).AbsentAt) })
 	for _, f := range names.deleted[path.Dir(name)] {
-		candidates = append(candidates, f.name)
-	}
-	for _, other := range candidates {
-		if other != name && isDeleted(records.LookUp(other)) {
-			deleted = deleted.With(other)
+		if !isPresent(f.name) {
+			others = append(others, f.name)
 		}
+	}
+	for _, other := range others {
+		deleted = deleted.With(other)
 	}
 	return deleted
 }

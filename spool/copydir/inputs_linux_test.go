@@ -49,6 +49,19 @@ func TestJobNamesTheDeletedFilesBesideIt(t *testing.T) {
 	}
 }
 
+func TestJobNamesItsLatestPredecessors(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{pool}
+		r.write("film.a=1", "film.b=2", "film.c=3", "film.d=4", "film.mkv=5")
+		r.start()
+		for _, name := range []string{"film.a", "film.b", "film.c", "film.d"} {
+			r.must(os.Remove(r.path(name)))
+			r.scan()
+		}
+		r.wantDeletedBeside("film.mkv", "film.d", "film.c", "film.b")
+	})
+}
+
 // A pass proves no deletion while a mount below the directory is missing.
 func TestNewFileRevealsTheDeletionOfItsPredecessor(t *testing.T) {
 	run(t, func(r *rig) {
