@@ -37,7 +37,8 @@
 // If the holder loses a job, the queue forgets the receipt and sends the file again. After a restart, the queue looks
 // up its receipts with queries, which saves the uploads (receipt_recovery.go). A retained file whose content is no
 // longer the delivered content becomes a dead letter (differing.go). A request to delete or restore the holder's copy
-// is repeated until the holder confirms it (followups.go).
+// is repeated until the holder confirms it (followups.go). A newer version ends the failure of a job, and may make a
+// waiting job needless (outdated.go). The results of one run go to one inbox (runs.go).
 //
 // # Types
 //

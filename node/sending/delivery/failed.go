@@ -205,11 +205,14 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 	return n, damageErr
 }
 
-// recordRetries makes the next run of each file a new run through the whole chain.
+// recordRetries makes the next run of each file a new run through the whole chain. The retry of a fixed file is
+// no new run, because it must neither repeat nor replace the results that the file's other workers have made.
 func (b *jobBatch) recordRetries(files []*retainedFile) error {
-	items := make([]outbox.Item, len(files))
-	for i, f := range files {
-		items[i] = b.itemOf(f)
+	var items []outbox.Item
+	for _, f := range files {
+		if !f.Fixed() {
+			items = append(items, b.itemOf(f))
+		}
 	}
 	if err := b.holder.from.files.RecordRetries(items); err != nil {
 		return fmt.Errorf("record the retry: %w", err)

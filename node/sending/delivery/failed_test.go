@@ -46,6 +46,26 @@ func TestFailedFilesAtACollectorThatDeclinesActions(t *testing.T) {
 	})
 }
 
+func TestRetryIsANewRunUnlessOtherWorkersHaveTheJob(t *testing.T) {
+	for mode, want := range map[fsm.Mode]bool{fsm.ModeOne: true, fsm.ModeKey: true, fsm.ModeAll: false} {
+		inBubble(t, mode, []string{"a"}, func(t *testing.T, b *retainFixture) {
+			b.start()
+			b.deliver("bad")
+			b.consume("a", spool.ProcessingFailed)
+			b.advance(time.Minute)
+			files := b.up.FailedFiles(func(outbox.DeadEntry) bool { return true })
+			if err := files.Retry(t.Context(), func(FailedFile) bool { return true }); err != nil {
+				t.Fatal(err)
+			}
+			b.advance(time.Second)
+			b.wantPublished("a", "bad", "bad?")
+			if isNewRun := b.inbox("a").retry != 0; isNewRun != want {
+				t.Errorf("in mode %s, the retry is a new run: %t", mode, isNewRun)
+			}
+		})
+	}
+}
+
 func TestWithdrawalKeepsTheFilesOfAnOlderCollector(t *testing.T) {
 	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
 		b.start()

@@ -42,8 +42,8 @@ type file struct {
 	standIn    standInState
 	patch      patchState
 
-	pin      *pin // of its run, during an upload
-	isBound  bool // the queue's collector may have other results of its run
+	pin      *pin // of its run, or nil
+	isPinned bool // pin counts its upload
 	isPlaced bool // an operator has moved it to this queue
 
 	firstClaim spool.Position // of its last offer, like wins
@@ -124,7 +124,7 @@ const (
 
 func (f *file) mobility() mobility {
 	switch {
-	case f.item.Fixed, f.isBound:
+	case f.item.Fixed, f.pin.binds():
 		return immobile
 	case f.inDoubt():
 		return byStandIn

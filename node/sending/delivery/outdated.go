@@ -194,6 +194,7 @@ func (b *jobBatch) endOutdated(ctx context.Context, reason string, deleteAtHolde
 	items := b.holder.reclaim(gone)
 	stay, err := from.dropObsolete(ctx, items)
 	from.files.Return(stay...)
+	b.queue.env.cfg.Logger.Info("ended outdated jobs", "name", items[0].Name, "files", len(items)-len(stay), "reason", reason)
 	from.events.record(history.Discarded, b.holder.to.name, without(items, stay), func(_ int, e *history.Event) {
 		id, _ := spool.ParseID(e.ID) // record has formatted it
 		e.ID = b.queue.idAt(b.holder.to, id).String()

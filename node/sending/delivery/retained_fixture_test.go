@@ -42,6 +42,7 @@ type fakeInbox struct {
 	worker     *fakeWorker   // nil unless the inbox is a worker
 
 	offered []string // the names of all offers
+	retry   uint64   // of the last offer
 	queries int
 }
 
@@ -180,6 +181,7 @@ func (in *fakeInbox) receive(o link.Offer) (spool.Receipt, error) {
 		return spool.Receipt{}, errInboxDown
 	}
 	in.offered = append(in.offered, o.Name)
+	in.retry = o.Retry
 	in.settle(o.Settled)
 	switch {
 	case o.After != "" && in.rows[o.After] == nil && !in.isSettled(o.After):

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -42,7 +43,12 @@ type pin struct {
 	uploads  int    // in flight
 	hasBegun bool   // the inbox may have a result
 	missing  int    // results without a receipt since the uploader was opened
+
+	hasEnded atomic.Bool // the queues read it without runRouter.mu
 }
+
+// binds reports whether the results of a run must stay in the queue of its inbox. p may be nil.
+func (p *pin) binds() bool { return p != nil && !p.hasEnded.Load() }
 
 // misplacedError is the result of a file that another collector must get. That is no failure and no attempt.
 type misplacedError struct{ to fsm.CollectorID }
@@ -60,6 +66,7 @@ func (rr *runRouter) route(r *request, f *file, o link.Offer) (*spool.Run, error
 	if o.Run == nil || rr.env.cfg.IsCopied { // all versions of a file that is edited in place have the same tag
 		return nil, nil
 	}
+	f.pin = nil
 	routes := rr.uploader.routes()
 	cl := routes.Table.Clusters[r.to.cluster]
 	switch {
@@ -111,12 +118,12 @@ func (rr *runRouter) routePinned(r *request, f *file, o link.Offer, cl fsm.Clust
 	if _, isListed := cl.Collector(fsm.CollectorID(id)); !isListed {
 		return rr.withoutInbox(o)
 	}
-	f.isBound = p.hasBegun
+	f.pin = p
 	if p.queue != r.to.name {
 		return nil, misplacedError{fsm.CollectorID(id)}
 	}
 	p.uploads++
-	f.pin = p
+	f.isPinned = true
 	return o.Run, nil
 }
 
@@ -172,24 +179,20 @@ func (rr *runRouter) addLocked(run *spool.Run, to *queue) (*pin, error) {
 
 // settle applies the results of a request to the pins of its files.
 func (rr *runRouter) settle(r *request) {
-	if !slices.ContainsFunc(r.Files, func(f *file) bool { return f.pin != nil }) {
+	if !slices.ContainsFunc(r.Files, func(f *file) bool { return f.isPinned }) {
 		return
 	}
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	for i, f := range r.Files {
-		if p := f.pin; p != nil {
-			p.record(r.results[i])
-		}
-	}
-	for _, f := range r.Files {
-		p := f.pin
-		if p == nil {
+		if !f.isPinned {
 			continue
 		}
-		f.pin = nil
-		f.isBound = p.hasBegun
-		if p.isOver() && rr.pins[p.key] == p {
+		f.isPinned = false
+		p := f.pin
+		p.record(r.results[i])
+		if p.isOver() {
+			p.hasEnded.Store(true)
 			delete(rr.pins, p.key)
 			rr.env.outbox.RunInboxes().Remove(p.key)
 		}
@@ -254,19 +257,19 @@ func (fo *failover) moveMisplaced(byCollector map[fsm.CollectorID][]*file) {
 		for i, f := range files {
 			next := f.forNextQueue()
 			next.duplicate = f.duplicate // a pin precedes every upload, so this collector does not have the file
-			next.isBound = f.isBound
+			next.pin = f.pin
 			items[i].Note = next
 		}
 		fo.moveItems(items, id, reasonRunInbox)
 	}
 }
 
-// unbindLocked lets the bound files leave a collector that has left the table.
+// unbindLocked lets the results of pinned runs leave a collector that has left the table.
 func (fo *failover) unbindLocked() {
 	if fo.collector.listed {
 		return
 	}
 	for f := range fo.schedule.Waiting() {
-		f.isBound = false
+		f.pin = nil
 	}
 }

@@ -154,6 +154,20 @@ func TestRunWaitsForTheInboxThatHasBegunIt(t *testing.T) {
 	})
 }
 
+func TestNodeJSCollectorGetsEachResultOnce(t *testing.T) {
+	withRuns(t, fsm.ModeOne, func(t *testing.T, b *fixture) {
+		run := newRun("film", 9)
+		b.net.mu.Lock()
+		b.net.legacy = map[string]bool{"a": true, "b": true, "c": true}
+		b.net.mu.Unlock()
+		b.dropResults(run, 0, 9)
+		b.wantRunAt(run, homeOf(run), 9)
+		if offers := b.net.offersTo(homeOf(run)); len(offers) != 9 {
+			t.Errorf("the collector has got %v", offers)
+		}
+	})
+}
+
 func TestRunThatHasLostItsInboxEndsAtOnce(t *testing.T) {
 	losses := map[string]func(b *fixture, home string){
 		"the inbox leaves the table": func(b *fixture, home string) {
