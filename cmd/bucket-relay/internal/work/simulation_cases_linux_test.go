@@ -54,7 +54,7 @@ func TestReturningWorkerLeavesItsOldJobsAlone(t *testing.T) {
 			}
 			f.awaitRun(0).faults <- absence
 			f.awaitOutcomes(absence.lasts)
-			f.restartHub(true, time.Second)
+			f.hub.restart(true, time.Second)
 			time.Sleep(absence.lasts)
 			f.awaitAllOK(3 * time.Minute)
 		})
@@ -68,7 +68,7 @@ func TestWorkerThatMissesTheSearchOfItsSenderDeletesTheJob(t *testing.T) {
 		f := newFarm(t, 1, 2)
 		j := f.submit(failing, 3*time.Second)
 		f.awaitRun(1).faults <- fault{resumes, 3 * time.Minute}
-		f.restartHub(false, time.Second)
+		f.hub.restart(false, time.Second)
 		f.awaitOutcomes(5 * time.Minute)
 		f.remove(j)
 		f.awaitAllOK(5 * time.Minute)
@@ -81,7 +81,7 @@ func TestJobOfAWorkerThatNeverRespondsToARestartedSenderIsNotStranded(t *testing
 		f := newFarm(t, 1, 1)
 		f.submit(healthy, 3*time.Second)
 		f.awaitRun(0).faults <- fault{isReplaced, longSleep}
-		f.restartHub(false, time.Second)
+		f.hub.restart(false, time.Second)
 		f.awaitOutcomes(2 * longSleep)
 	})
 }
@@ -93,11 +93,11 @@ func TestRestartedSenderFindsAJobAtAStandIn(t *testing.T) {
 		f := newFarm(t, 1, 2)
 		j := f.submit(failing, 5*time.Second)
 		f.awaitRun(0).faults <- fault{isReplaced, longSleep}
-		f.restartHub(false, time.Second)
+		f.hub.restart(false, time.Second)
 		time.Sleep(lease)
 		f.awaitRun(1)
 		time.Sleep(6 * time.Second)
-		f.restartHub(true, time.Second)
+		f.hub.restart(true, time.Second)
 		f.cancel(j)
 		time.Sleep(2 * patience)
 	})
@@ -113,7 +113,7 @@ func TestSearchForAJobRaisesNoAlarm(t *testing.T) {
 		first.faults <- fault{getsSIGTERM, restartDelay}
 		time.Sleep(3 * time.Second)
 		second.faults <- fault{isReplaced, 2 * lease}
-		f.restartHub(false, time.Second)
+		f.hub.restart(false, time.Second)
 		f.awaitOutcomes(5 * time.Minute)
 	})
 }

@@ -2,7 +2,6 @@ package work
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -10,19 +9,16 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
-	"github.com/bucket-relay/bucket-relay/node/machine/datadir"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -31,8 +27,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
-// farm is one member, the hub, and the machines of one or two pools, in simulated time. The hub sends the jobs to the
-// first pool, and receives the results of the last one.
+// farm is some members and the machines of one or two pools, in simulated time. The members send the jobs to the first
+// pool, and the hub receives the results of the last one.
 type farm struct {
 	*simnet.Network
 	*record
@@ -42,9 +38,8 @@ type farm struct {
 	machines []*machine
 	command  jobCommand
 
-	hubDir string
-	hub    atomic.Pointer[node.Node] // nil while it is stopped
-	admin  *httpapi.Client
+	members []*member
+	hub     *member // the first member
 
 	quiet longlock.Mutex // only one goroutine may call synctest.Wait
 }
@@ -52,13 +47,6 @@ type farm struct {
 const (
 	hubHost     = "hub"
 	hubSettings = `
-name: hub
-data_dir: data
-advertise: hub
-http: 0.0.0.0:10088
-raft: 0.0.0.0:10089
-gossip: 0.0.0.0:10090
-network: { key_file: secret, bootstrap_expect: 1 }
 uploaders: [ { spool: out, nexthop: [ { match: '', cluster: first } ] } ]
 collectors: [ { cluster: done, spool: in, address: 0.0.0.0 } ]
 `
@@ -74,7 +62,7 @@ type jobCommand func(m *machine, kill context.Context, p *process, a command.Att
 // newFarm starts the hub and the workers, and checks the properties of every job. Call it in [simnet.Test].
 func newFarm(t *testing.T, slots int, poolSizes ...int) *farm {
 	t.Helper()
-	f := startFarm(t, hubSettings, (*machine).runCommand, slots, poolSizes...)
+	f := startFarm(t, []*member{{host: hubHost, settings: hubSettings}}, (*machine).runCommand, slots, poolSizes...)
 	var observing sync.WaitGroup
 	observing.Go(func() { f.observeLoop(t.Context()) })
 	t.Cleanup(observing.Wait)
@@ -82,26 +70,13 @@ func newFarm(t *testing.T, slots int, poolSizes ...int) *farm {
 	return f
 }
 
-// startFarm starts a hub with the given settings, and the workers.
-func startFarm(t *testing.T, settings string, command jobCommand, slots int, poolSizes ...int) *farm {
+// startFarm starts the members, which have only their hosts and settings, and the workers.
+func startFarm(t *testing.T, members []*member, command jobCommand, slots int, poolSizes ...int) *farm {
 	t.Helper()
 	f := &farm{Network: simnet.Of(t), record: newRecord(t), t: t, pools: len(poolSizes), slots: slots, command: command}
-	f.hubDir = f.newDir()
-	if !config.SupportsProcessed(f.hubDir) {
-		t.Skip("the file system has no extended attributes")
-	}
-	f.must(errors.Join(os.Mkdir(filepath.Join(f.hubDir, "in"), 0o700), os.Mkdir(filepath.Join(f.hubDir, "out"), 0o700)))
-	key := keyring.NewKey(time.Now()).Secret()
-	f.must(datadir.WriteSecret(filepath.Join(f.hubDir, "secret"), key))
-	nodetest.MustWrite(t, filepath.Join(f.hubDir, "relay.yaml"), settings)
-	f.startHub()
-	t.Cleanup(f.stopHub)
-	access, err := launch.InvitedAccess(setup.Plan{Invitation: setup.Invitation{Keys: key}})
-	f.must(err)
-	access.From = f.Host(hubHost).Machine()
-	f.admin, err = httpapi.NewClientWith(access, "hub:10088")
-	f.must(err)
-	t.Cleanup(f.admin.Close)
+	f.members = members
+	f.hub = members[0]
+	f.startMembers()
 	for pool, size := range poolSizes {
 		invitation := f.invite(pool)
 		for i := range size {
@@ -144,13 +119,15 @@ func (f *farm) inviteFor(pool int, valid string) setup.Invitation {
 	}
 	inv := setup.Invitation{
 		Name:           name,
-		Servers:        []string{"https://hub:10088"},
 		Collect:        []string{name},
 		Send:           []string{next},
 		Options:        map[string][]string{name: {config.OptionWorker}},
 		Subdirectories: true,
 	}
-	token, err := f.admin.NewToken(f.t.Context(), httpapi.TokenRequest{
+	for _, m := range f.members {
+		inv.Servers = append(inv.Servers, "https://"+m.host+":10088")
+	}
+	token, err := f.hub.admin.NewToken(f.t.Context(), httpapi.TokenRequest{
 		Site:           name,
 		Valid:          valid,
 		Scopes:         append(setup.ClusterScopes(inv.Send, inv.Collect), keyring.ScopeWork),
@@ -158,7 +135,7 @@ func (f *farm) inviteFor(pool int, valid string) setup.Invitation {
 		Subdirectories: true,
 	})
 	f.must(err)
-	f.must(f.admin.SetCluster(f.t.Context(), name, httpapi.ClusterSpec{Mode: fsm.ModeOne}))
+	f.must(f.hub.admin.SetCluster(f.t.Context(), name, httpapi.ClusterSpec{Mode: fsm.ModeOne}))
 	inv.Token = token.Text
 	return inv
 }
@@ -166,42 +143,10 @@ func (f *farm) inviteFor(pool int, valid string) setup.Invitation {
 func (f *farm) awaitWorkers() {
 	f.t.Helper()
 	nodetest.Eventually(f.t, "the workers in the table", func() (bool, string) {
-		clusters := f.hub.Load().Table().Clusters
+		clusters := f.hub.node.Load().Table().Clusters
 		return len(clusters["first"].Collectors)+len(clusters["second"].Collectors) == len(f.machines), fmt.Sprint(clusters)
 	})
 	await.Sleep(f.t.Context(), time.Second)
-}
-
-func (f *farm) startHub() {
-	f.t.Helper()
-	cfg, err := node.Load(filepath.Join(f.hubDir, "relay.yaml"), func(string) string { return "" }, config.Overrides{})
-	f.must(err)
-	hub, err := f.environment(hubHost).Open(f.t.Context(), cfg, "test", f.logger(hubHost))
-	f.must(err)
-	f.hub.Store(hub)
-	nodetest.Eventually(f.t, "the hub", func() (bool, string) {
-		status := hub.Status()
-		return status.Ready && status.Leader != "", status.Reason
-	})
-}
-
-func (f *farm) stopHub() {
-	if hub := f.hub.Swap(nil); hub != nil {
-		f.wantNoError(hub.Close())
-	}
-}
-
-// restartHub stops or kills the hub, and starts it after a pause.
-func (f *farm) restartHub(isKilled bool, pause time.Duration) {
-	defer f.beginOutage(hubHost, fmt.Sprint("restarts; killed: ", isKilled), outageDown)()
-	if isKilled {
-		f.kill(hubHost, f.hubDir, f.stopHub)
-	} else {
-		f.stopHub()
-	}
-	await.Sleep(f.t.Context(), pause)
-	f.reconnect(hubHost)
-	f.startHub()
 }
 
 // kill calls stop, which leaves no trace in the network or in dir. The host stays cut off until reconnect.
@@ -235,10 +180,10 @@ func (f *farm) whileQuiet(read func()) {
 // submit gives a job to the hub.
 func (f *farm) submit(kind jobKind, takes time.Duration) *job {
 	j := f.addJob(kind, takes)
-	staged := filepath.Join(f.hubDir, "staged")
+	staged := filepath.Join(f.hub.dir, "staged")
 	nodetest.MustWrite(f.t, staged, "job")
 	f.must(os.Chtimes(staged, time.Now(), time.Now()))
-	f.must(os.Rename(staged, filepath.Join(f.hubDir, "out", j.name)))
+	f.must(os.Rename(staged, filepath.Join(f.hub.dir, "out", j.name)))
 	f.update(func() { j.isSubmitted = true })
 	return j
 }
@@ -251,14 +196,14 @@ func (f *farm) observeLoop(ctx context.Context) {
 			f.findInputs()
 			f.findJobs()
 		})
-		if hub := f.hub.Load(); hub != nil && n%8 == 0 {
+		if hub := f.hub.node.Load(); hub != nil && n%8 == 0 {
 			f.checkAlarm(countFailed(hub), hub.Status().Standing)
 		}
 	}
 }
 
 func (f *farm) consumeResults() {
-	for _, path := range glob(f.hubDir, "in/job*") {
+	for _, path := range glob(f.hub.dir, "in/job*") {
 		f.resultHasArrived(readRun(path))
 		f.wantNoError(os.Remove(path))
 	}
@@ -277,7 +222,7 @@ func (f *farm) findInputs() {
 }
 
 func (f *farm) findJobs() {
-	paths := append(glob(f.hubDir, "out/job*"), glob(f.hubDir, "out/.relay/queues/*/*")...)
+	paths := append(glob(f.hub.dir, "out/job*"), glob(f.hub.dir, "out/.relay/queues/*/*")...)
 	f.hubHolds(strings.Join(paths, "\n"))
 }
 
@@ -306,7 +251,7 @@ func readRun(path string) int {
 // listFailed records and returns the jobs that have failed.
 func (f *farm) listFailed() (failed []*job) {
 	f.t.Helper()
-	list, err := f.admin.ListFailed(f.t.Context(), httpapi.DeadFilter{}, "", httpapi.MaxDeadPage)
+	list, err := f.hub.admin.ListFailed(f.t.Context(), httpapi.DeadFilter{}, "", httpapi.MaxDeadPage)
 	f.must(err)
 	for _, file := range list.Dead {
 		failed = append(failed, f.jobHasFailed(file))
@@ -318,7 +263,7 @@ func (f *farm) listFailed() (failed []*job) {
 func (f *farm) retry(j *job) {
 	f.t.Helper()
 	f.jobIsRetried(j)
-	changed, err := f.admin.RetryFailed(f.t.Context(), httpapi.DeadFilter{Name: j.name})
+	changed, err := f.hub.admin.RetryFailed(f.t.Context(), httpapi.DeadFilter{Name: j.name})
 	if err != nil || changed.Files != 1 {
 		f.errorf("the retry of %s has returned %+v, %v", j.name, changed, err)
 	}
@@ -328,7 +273,7 @@ func (f *farm) remove(j *job) {
 	f.t.Helper()
 	f.logf("%s is removed", j.name)
 	f.update(func() { j.isRemoved = true })
-	changed, err := f.admin.RemoveFailed(f.t.Context(), httpapi.DeadFilter{Name: j.name})
+	changed, err := f.hub.admin.RemoveFailed(f.t.Context(), httpapi.DeadFilter{Name: j.name})
 	if err != nil || changed.Files != 1 {
 		f.errorf("the removal of %s has returned %+v, %v", j.name, changed, err)
 	}
@@ -337,7 +282,7 @@ func (f *farm) remove(j *job) {
 func (f *farm) cancel(j *job) {
 	f.t.Helper()
 	f.update(func() { j.mayBeCancelled = true })
-	counts, err := f.admin.Withdraw(f.t.Context(), httpapi.Withdrawal{Cluster: "first", Name: j.name})
+	counts, err := f.hub.admin.Withdraw(f.t.Context(), httpapi.Withdrawal{Cluster: "first", Name: j.name})
 	f.must(err)
 	f.logf("%s is cancelled: %+v", j.name, counts)
 	f.update(func() {
@@ -354,7 +299,7 @@ func (f *farm) awaitOutcomes(limit time.Duration) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), limit)
 	defer cancel()
-	waited, err := f.admin.Wait(ctx, httpapi.Wait{Processed: true}, func(httpapi.Waited) {})
+	waited, err := f.hub.admin.Wait(ctx, httpapi.Wait{Processed: true}, func(httpapi.Waited) {})
 	f.logf("the wait has returned: %s", waited.Outcome())
 	if err != nil {
 		f.errorf("the wait has returned %+v, %v", waited, err)
@@ -379,7 +324,7 @@ func (f *farm) awaitAllOK(limit time.Duration) {
 	nodetest.Within(f.t, limit, "a farm without problems", func() (bool, string) {
 		await.Sleep(f.t.Context(), time.Second)
 		var problems []string
-		if status := f.hub.Load().Status(); status.Status != httpapi.StatusOK {
+		if status := f.hub.node.Load().Status(); status.Status != httpapi.StatusOK {
 			problems = append(problems, fmt.Sprintf("hub: %+v", status.Standing))
 		}
 		for _, m := range f.machines {

@@ -141,7 +141,7 @@ func (s scenario) operate(f *farm, rng *rand.Rand) {
 	case action == 5 && len(failed) > 0:
 		f.remove(failed[pick%len(failed)])
 	case action == 6 && s.restartsHub:
-		f.restartHub(pick%2 == 0, between(rng, time.Second, 20*time.Second))
+		f.hub.restart(pick%2 == 0, between(rng, time.Second, 20*time.Second))
 		f.wantStillFailed(failed)
 	}
 }
