@@ -47,6 +47,7 @@ type move struct {
 	carried       bool   // digest records were given new ids
 	positioned    bool   // position records were written
 	distributes   bool   // see Queue.Distribute
+	renews        bool   // see Queue.Renew
 	trial         *Trial // the trial that the move begins or undoes, or nil
 }
 
@@ -58,6 +59,11 @@ type move struct {
 // sync and makes them available later.
 func (q *Queue) Move(ctx context.Context, items []Item, to *Queue) (moved, left []Item, err error) {
 	return q.move(ctx, items, &move{source: q, target: to})
+}
+
+// Renew is Move within the queue for files that were modified. They count as completed again, and lose their positions.
+func (q *Queue) Renew(ctx context.Context, items []Item) (renewed, left []Item, err error) {
+	return q.move(ctx, items, &move{source: q, target: q, renews: true})
 }
 
 // Distribute is like Move, for a collector that ignores positions. In an unordered outbox, a file that has not been moved
@@ -155,8 +161,7 @@ func (mv *mover) rename(m *move, it, renamed Item) error {
 
 // needsPositionRecord reports whether a file must keep its position through a move, and would lose it with its id.
 func (mv *mover) needsPositionRecord(m *move, it Item) bool {
-	isModified := m.source == m.target // the file counts as completed again
-	if isModified || it.Shared() {
+	if m.renews || it.Shared() {
 		return false
 	}
 	if m.undoesTrial() {

@@ -28,7 +28,8 @@ func mustPosition(t *testing.T, it Item) spool.Position {
 
 func TestPositionSurvivesNewIDsAndARestart(t *testing.T) {
 	for name, renew := range map[string]func(*testing.T, *Outbox, Item){
-		"move": func(t *testing.T, o *Outbox, it Item) { mustMove(t, it.queue, mustQueue(t, o, "c@other"), it) },
+		"move":                        func(t *testing.T, o *Outbox, it Item) { mustMove(t, it.queue, mustQueue(t, o, "c@other"), it) },
+		"retry of a job in its queue": func(t *testing.T, _ *Outbox, it Item) { mustMove(t, it.queue, it.queue, it) },
 		"fail-over through the unassigned queue": func(t *testing.T, o *Outbox, it Item) {
 			unassigned := mustQueue(t, o, "c@")
 			_, _, err := unassigned.Distribute(t.Context(), mustMove(t, it.queue, unassigned, it), mustQueue(t, o, "c@other"))

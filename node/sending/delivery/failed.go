@@ -205,12 +205,13 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 	return n, damageErr
 }
 
-// recordRetries makes the next run of each file a new run through the whole chain. The retry of a fixed file is
-// no new run, because it must neither repeat nor replace the results that the file's other workers have made.
+// recordRetries makes the next run of each file a new run through the whole chain. That excludes a file that other
+// workers run too, because its retry must neither repeat nor replace their results.
 func (b *jobBatch) recordRetries(files []*retainedFile) error {
+	hasOneWorker := len(b.queue.uploader.clusterView(b.queue.cluster).listed) == 1
 	var items []outbox.Item
 	for _, f := range files {
-		if !f.Fixed() {
+		if hasOneWorker || !f.Fixed() {
 			items = append(items, b.itemOf(f))
 		}
 	}

@@ -196,7 +196,7 @@ func (d *queueDir) renew(ctx context.Context, files []*file) (renewed, failed []
 		items[i].Note = &file{attempts: f.attempts}
 		items[i].Released = false
 	}
-	renewed, failed, err := d.files.Move(ctx, items, d.files)
+	renewed, failed, err := d.files.Renew(ctx, items)
 	d.setFault(opRenew, err)
 	return renewed, failed
 }
