@@ -415,7 +415,7 @@ func waitedProcessing(state delivery.Following, render func(message.Text) string
 	}
 	if f := state.FirstFailure; f.Name != "" {
 		reason := httpapi.DeadFile{Reason: f.Cause, Output: f.Output}.WithoutOutput().Reason
-		reason = cmp.Or(reason, f.Code+"; to see the error text, start `each` there with --send-errors")
+		reason = cmp.Or(reason, f.Code+"; to see the error text, start `each` or `work` there with --send-errors")
 		p.FirstFailure = &httpapi.FailedAttempt{Name: f.Name, Inbox: render(f.Collector), Attempt: f.Attempts, Reason: reason, Output: f.Output}
 	}
 	return p

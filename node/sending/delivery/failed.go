@@ -341,7 +341,7 @@ func failedFile(at *jobsAt, it outbox.Item, why explanation) FailedFile {
 	case at.failure != nil:
 		file.Note = message.Format("%s, so the error texts are unknown", at.problem())
 	case why.Attempts > 0:
-		file.Note = message.Format("%s keeps its error texts, which may contain secrets; to see them, start `each` there with --send-errors", at.name())
+		file.Note = message.Format("%s keeps its error texts, which may contain secrets; to see them, start `each` or `work` there with --send-errors", at.name())
 	}
 	return file
 }

@@ -57,7 +57,7 @@ func TestCheckRunsNoCommand(t *testing.T) {
 func TestStartRefusesAPathThatItWouldLeaveRelative(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
-	nodetest.MustWrite(t, "archive/a", "")
+	nodetest.MustWrite(t, "archive", "")
 	for target, want := range map[string]string{"archive": dir + "/archive", ".": dir} {
 		got, err := execute(t, NewEach(), "in", "--start", "--", "cp", "{}", target)
 		if !cli.IsUsage(err) || !strings.Contains(got, "sudo bucket-relay each in --start -- cp '{}' "+want+"\n") {
