@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 // replacement returns what a sender needs to know before it skips an outdated job.
@@ -14,9 +15,9 @@ func (in *Inboxes) replacement(ctx context.Context, r *role) transfer.Replacemen
 		}
 		return transfer.ReplacesNothing
 	}
-	out, hasOut := r.outputDirectory()
+	out, hasResults := r.outputDirectory()
 	isOrdered := r.cfg.Numbered
-	if isOrdered || !hasOut || in.cfg.AreResultsReplaced == nil {
+	if isOrdered || !hasResults || in.cfg.AreResultsReplaced == nil {
 		return transfer.ReplacesNothing
 	}
 	if areReplaced := in.cfg.AreResultsReplaced(ctx, out); !areReplaced {
@@ -26,11 +27,15 @@ func (in *Inboxes) replacement(ctx context.Context, r *role) transfer.Replacemen
 }
 
 // outputDirectory returns where the consumer of a worker puts its results. For the command work, that is "", which stands
-// for the node's only outbox.
+// for the node's only outbox. ok is false unless each job has results, because the command may be an importer.
 func (r *role) outputDirectory() (path string, ok bool) {
+	watch := each.Watch{Inbox: r.cfg.Spool}
+	serving, err := unlessStalled(&r.monitor, watch.Serving)
+	if err != nil || serving.MayDrop {
+		return "", false
+	}
 	if r.cfg.IsOfWork {
 		return "", true
 	}
-	path = r.each.status.Load().Serving.RealOut
-	return path, path != ""
+	return serving.RealOut, serving.RealOut != ""
 }

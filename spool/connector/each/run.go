@@ -193,6 +193,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	r.tally = newTallyWriter(s.each, cfg.Out, r.failed)
 	r.tally.tally.Slots = cfg.Parallel
 	r.tally.tally.SendsErrors = cfg.SendErrors
+	r.tally.tally.MayDrop = cfg.Empty == EmptyDrop
 	r.writeTally()
 	r.tracker, err = connector.Track(s.each)
 	if err != nil {

@@ -167,6 +167,8 @@ type Tally struct {
 	Slots      int    `json:"slots,omitempty"` // Config.Parallel
 	// SendsErrors is [Config.SendErrors].
 	SendsErrors bool `json:"sends_errors,omitempty"`
+	// MayDrop is set with [EmptyDrop].
+	MayDrop bool `json:"may_drop,omitempty"`
 	// HasEnded is set if the last runner was no service, and has ended on request. It may be scheduled to run again.
 	HasEnded bool `json:"has_ended,omitempty"`
 	// SkipsSubdirectories is set while senders may deliver into a subdirectory that the runner skips.

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,6 +38,7 @@ type farm struct {
 	slots    int // of each worker
 	machines []*machine
 	command  jobCommand
+	mayDrop  atomic.Bool // workers start with --empty drop
 
 	members []*member
 	hub     *member // the first member

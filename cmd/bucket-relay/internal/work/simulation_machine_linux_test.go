@@ -129,6 +129,9 @@ func (m *machine) start(ctx context.Context) error {
 			RunCommand:     func(kill context.Context, a command.Attempt) command.Exit { return m.farm.command(m, kill, p, a) },
 		},
 	}
+	if m.farm.mayDrop.Load() {
+		cfg.Each.Empty = each.EmptyDrop
+	}
 	servers, err := findServers(ctx, cfg)
 	if err != nil {
 		return err

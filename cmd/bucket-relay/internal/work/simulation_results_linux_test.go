@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -116,19 +117,23 @@ func (l *librarian) killOne() {
 			break
 		}
 	}
-	if l.rng.IntN(4) == 0 {
-		choose(l.rng, l.members).restart(true, time.Second)
+	pick, kind := l.rng.IntN(1000), choose(l.rng, []faultKind{resumes, isReplaced})
+	pause := restartDelay
+	if l.rng.IntN(6) == 0 { // a worker that returns late repeats the jobs that others have finished
+		pause = 2 * lease
+	}
+	running := slices.DeleteFunc(slices.Clone(l.machines), func(m *machine) bool { return m.process.Load() == nil })
+	if l.rng.IntN(4) == 0 || len(running) == 0 {
+		l.members[pick%len(l.members)].restart(true, time.Second)
 		return
 	}
-	m := choose(l.rng, l.machines)
-	prefersSending := l.rng.IntN(2) == 0
-	for _, sending := range l.machines {
-		if prefersSending && len(glob(sending.dir, "*/results/.relay/queues/*/*")) > 0 {
+	m := running[pick%len(running)]
+	for _, sending := range running {
+		if pick < 500 && len(glob(sending.dir, "*/results/.relay/queues/*/*")) > 0 {
 			m = sending
 		}
 	}
-	// A worker that returns late repeats the jobs that others have finished.
-	m.faults <- fault{choose(l.rng, []faultKind{resumes, isReplaced}), choose(l.rng, []time.Duration{restartDelay, restartDelay, 2 * lease})}
+	m.faults <- fault{kind, pause}
 }
 
 // wantNoRelapse requires that no result has given way to one of an earlier version, or of the run before a retry.
@@ -171,26 +176,28 @@ func newLibrarian(t *testing.T) *librarian {
 	return &librarian{library: newLibrary(t), rng: rand.New(rand.NewPCG(1, 2)), films: map[*member][]string{}, counts: map[string]int{}}
 }
 
-func TestWaitingJobIsSkippedUnlessItsOriginalIsDeleted(t *testing.T) {
+func TestWaitingJobIsSkippedOnlyIfItsResultsWouldBeReplaced(t *testing.T) {
 	tier.NoRace(t)
 	t.Parallel()
-	simnet.Test(t, func(t *testing.T) {
-		l := newLibrarian(t)
-		for _, m := range l.machines[:2] {
-			m.faults <- fault{getsSIGTERM, time.Minute}
-		}
-		for _, stem := range []string{"corrected", "deleted", "corrected"} {
-			await.Sleep(t.Context(), copyTime)
-			l.write(version{sender: l.hub, stem: stem})
-		}
-		await.Sleep(t.Context(), copyTime)
-		l.delete(l.version(2))
-		l.awaitConverted()
-		l.wantLastVersions()
-		if l.version(1).isCut {
-			t.Error("the outdated version was converted")
-		}
-	})
+	for _, mayDrop := range []bool{false, true} {
+		simnet.Test(t, func(t *testing.T) {
+			l := newLibrarian(t)
+			l.mayDrop.Store(mayDrop)
+			for _, m := range l.machines[:2] {
+				m.faults <- fault{getsSIGTERM, 5 * copyTime}
+			}
+			for _, stem := range []string{"corrected", "deleted", "corrected"} {
+				await.Sleep(t.Context(), copyTime)
+				l.write(version{sender: l.hub, stem: stem})
+			}
+			l.delete(l.version(2))
+			l.awaitConverted()
+			l.wantLastVersions()
+			if isCut := l.version(1).isCut; isCut != mayDrop {
+				t.Errorf("the outdated job has run: %t; its command may have no output: %t", isCut, mayDrop)
+			}
+		})
+	}
 }
 
 func TestInboxEndsLikeALocalRunOfTheLastVersions(t *testing.T) {
