@@ -193,17 +193,22 @@ func TestFieldsOfJobsReachTheInboxInABatch(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		in := newFakeInbox(t)
-		to := link.Endpoint{Address: serveCollector(t, in, func(*Collector) {}).addr}
+		ordersVersions := func(c *Collector) {
+			c.cfg.OpenBase = func(spool.Arrival) (spool.Base, error) { return nil, spool.ErrUnavailable }
+		}
+		to := link.Endpoint{Address: serveCollector(t, in, ordersVersions).addr}
 		client := newTestClient(t)
-		all := offers(3, 10)
+		all := offers(7, 10)
 		all[1].Retry = 0xabc
-		all[1].Resent = 0xdef
-		all[2].Deleted = spool.PathSums("").With("film.avi")
+		all[3].Resent = 0xdef
+		all[5].Deleted = spool.PathSums("").With("film.avi")
 		if _, err := client.Put(t.Context(), to, all[0]); err != nil { // the response announces compact batches
 			t.Fatal(err)
 		}
-		if _, err := client.PutBatch(t.Context(), to, all[1:]); err != nil || len(in.arrivals) != len(all) {
-			t.Fatal(len(in.arrivals), err)
+		for i := 1; i < len(all); i += 2 {
+			if _, err := client.PutBatch(t.Context(), to, all[i:i+2]); err != nil || len(in.arrivals) != i+2 {
+				t.Fatal(len(in.arrivals), err)
+			}
 		}
 		for i, a := range in.arrivals {
 			if a.Retry != all[i].Retry || a.Resent != all[i].Resent || a.Deleted != all[i].Deleted {

@@ -24,7 +24,7 @@ type part struct {
 	texts    map[string][]string // see checkArchivedTexts
 }
 
-var parts = []part{archivePart, tokensPart, sitesPart, inboxPart, retainedPart, membersPart}
+var parts = []part{archivePart, tokensPart, sitesPart, inboxPart, retainedPart, membersPart, resultsPart}
 
 func (p part) path(rel release) string {
 	return filepath.Join("testdata", "released", rel.commit()+"-"+p.name+".tar.gz")
