@@ -106,6 +106,25 @@ func TestResendFromAnArchiveReplacesTheResultsOfAChain(t *testing.T) {
 	f.wantResult("talk-1.txt", "talk.mov final")
 }
 
+func TestResendReplacesResultsAfterAPoolWasAddedInFront(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	f := configureFarm(t)
+	f.jobs.options = append(f.jobs.options, "after: { archive: "+f.mkdir("archive")+" }")
+	f.hub.startReady()
+	f.startPool("work", "done", `cp "$1" "$2.txt"`)
+	f.startPool("front", "work", `echo checked > "$2.mov"`)
+	f.submit("talk.mov")
+	f.mustRun("wait", "--processed")
+	f.hub.stop()
+	f.jobs.nexthop = "[ { match: '', cluster: front } ]"
+	f.hub.startReady()
+	f.wantOutput("resend --all --yes", "1 file queued")
+	f.mustRun("wait", "--processed")
+	f.wantOnlyResults("talk.txt")
+	f.wantResult("talk.txt", "checked\n")
+}
+
 func TestWaitReportsARenamedResult(t *testing.T) {
 	t.Parallel()
 	f := newFarm(t)
