@@ -58,7 +58,8 @@ func (r *results) numberTogether() error {
 		return nil
 	}
 	r.output.published.renamed = r.targetOf(numbered)
-	stage, names := r.stage(), r.output.names
+	stage := r.stage()
+	names := r.output.names
 	if s.shared != "" {
 		return withTreeDir(stage, path.Join(names.part, path.Dir(dir)), func(parent disk.Dir) error {
 			return parent.Rename(path.Base(dir), parent, path.Base(numbered))

@@ -132,7 +132,8 @@ func (in *input) checkNoLeftovers() error {
 	if st, err := in.dir.Stat(work); err == nil {
 		makeWritable(filepath.Join(in.dir.Path(), work), st.Mode)
 	}
-	leftover, _ := findFile(in.dir, work, "", func(path string, _ fs.FileMode) bool { return path != in.path }) // it may have removed the directory
+	isLeftover := func(path string, _ fs.FileMode) bool { return path != in.path }
+	leftover, _ := findFile(in.dir, work, "", isLeftover) // the command may have removed the directory
 	if leftover == "" {
 		return nil
 	}

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // Programs create sockets in $TMPDIR, and the path of a socket has at most 107 bytes. A scratch directory is on the disk
@@ -30,11 +32,20 @@ func linksOf(scratch string) []string {
 // addShortPath returns a short path of a scratch directory, or its own path if no link can be created.
 func addShortPath(scratch string) string {
 	for _, link := range linksOf(scratch) {
-		if os.Symlink(filepath.Dir(scratch), link) == nil {
+		if createLink(filepath.Dir(scratch), link) == nil {
 			return filepath.Join(link, filepath.Base(scratch))
 		}
 	}
 	return scratch
+}
+
+func createLink(target, link string) error {
+	dir, err := disk.Open(filepath.Dir(link))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }() // the link need not be durable
+	return dir.Symlink(target, filepath.Base(link))
 }
 
 // RemoveShortPath removes the link to a scratch directory. [Processes.Run] does that itself, unless its process is killed.
