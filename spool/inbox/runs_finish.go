@@ -170,7 +170,8 @@ func (b *runBatch) put(entry string, r row, replaces bool) (err error) {
 	in := b.runs.in
 	s := &staging{row: r}
 	if replaces && in.cfg.watchesResults() {
-		if s.tag, err = in.tags.tagAt(in.dirs.stage, entry, r.publishedAs); err != nil {
+		s.tag, err = in.tags.tagAt(in.dirs.stage, entry, r.publishedAs)
+		if err != nil {
 			return err
 		}
 	}

@@ -89,7 +89,8 @@ func (c *nameClaims) findTwin(name string) (string, error) {
 	if err != nil || listed == name {
 		return "", err
 	}
-	wanted, found := strings.Split(name, "/"), strings.Split(listed, "/")
+	wanted := strings.Split(name, "/")
+	found := strings.Split(listed, "/")
 	for i := range found {
 		if found[i] != wanted[i] {
 			return path.Join(found[:i+1]...), nil
