@@ -24,8 +24,8 @@ const slowCommandTime = 15 * time.Minute
 var (
 	// errNoOutput is returned for a command that has succeeded without output, if that counts as a failure.
 	errNoOutput = errors.New("the command exited with 0")
-	// errLeftFiles is returned for a job without a place for results that has left files beside its input.
-	errLeftFiles = errors.New("the command left files beside its input")
+	// errLeftFiles is returned for a job without a place for results that has left files which the runner would delete.
+	errLeftFiles = errors.New("the command left files")
 )
 
 // runFor runs the command for a file and publishes what it writes. The caller must then release the input's slot,
@@ -54,11 +54,16 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	if deletesLeftovers && classify(end) == verdictDone {
 		end.err = in.checkNoLeftovers()
 	}
+	if in.scratch != nil && in.scratch.temp != "" && classify(end) == verdictDone {
+		end.err = in.scratch.checkNoFiles()
+	}
+	if errors.Is(end.err, errLeftFiles) { // restore then recreates a removed input, even if no sender retains it
+		in.wasReplaced = in.original != nil && in.checkInput() != nil
+	}
 	if v := classify(end); v != verdictDone {
 		return v, end
 	}
 	if in.output == nil {
-		r.reportScratchFiles(in)
 		return verdictDone, end
 	}
 	r.slots.release(in)         // see slots.acquire
@@ -249,6 +254,7 @@ func (r *runner) run(in *input, results *results, stdout, stderr io.Writer) comm
 	}
 	if in.scratch != nil {
 		a.Scratch = in.scratch.path()
+		a.Temp = in.scratch.temp
 	}
 	runCommand := r.processes.Run
 	if r.cfg.RunCommand != nil {

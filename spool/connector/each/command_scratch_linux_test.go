@@ -78,16 +78,19 @@ func TestJobWithoutAPlaceForResultsFailsIfItLeavesFiles(t *testing.T) {
 	wantFiles(t, "inputs", tree(t, w.in), "copied=copied", "packed=packed")
 }
 
-func TestImporterThatLeavesFilesInItsScratchDirectoryIsReportedOnce(t *testing.T) {
+func TestImporterFailsIfItLeavesFilesInItsCurrentDirectory(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, `test $RELAY_NAME = a || : >unpacked`)
+	w := newFixture(t, `: >"$TMPDIR/temporary" && mkdir dir && { test $RELAY_NAME = imported || : >dir/page; }`)
 	w.cfg.Scratch = true
-	w.put("a", "b", "c")
-	w.runUntil("a done", "b done", "c done")
-	if log := w.errorLog(); strings.Count(log, "has left") != 1 || !strings.Contains(log, `"b": the command has left "unpacked"`) {
-		t.Errorf("got %q", log)
+	w.cfg.ChecksScratch = true
+	w.put("imported", "unpacked")
+	w.runUntil("imported done", "unpacked set-aside")
+	if d := w.dead()[0]; d.Code != codeLeftFiles || !strings.Contains(d.Reason, `"dir/page"`) {
+		t.Errorf("got %+v", d)
 	}
 	w.wantNoScratch()
+	mustSucceed(t, DeadLetters{Inbox: w.in}.Retry(t.Context(), func(Dead) bool { return true }))
+	wantFiles(t, "inputs", tree(t, w.in), "unpacked=unpacked")
 }
 
 func TestRetryGetsAnEmptyScratchDirectory(t *testing.T) {

@@ -160,7 +160,7 @@ func failureClass(code string) string {
 	case codeInvalidResult:
 		return "invalid result"
 	case codeLeftFiles:
-		return "left files beside its input"
+		return "left files that would be lost"
 	case codeResultName:
 		return "the name of a result is in use"
 	case codeFillsDisk:

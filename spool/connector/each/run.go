@@ -50,7 +50,6 @@ type runner struct {
 	slots     slots
 	versions  *versionInbox
 	placing   sync.Mutex // held while the results of a moved file choose and take their names in a directory that is no outbox
-	leftFiles sync.Once  // see reportScratchFiles
 
 	finder       *intake.Finder
 	backlog      backlog       // unused with cfg.Ordered

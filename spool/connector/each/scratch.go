@@ -16,13 +16,16 @@ const (
 	ScratchDir = "tmp"
 	// scratchHashDigits is how much of the name of a work directory begins the name of its scratch directory.
 	scratchHashDigits = 4
+	// tempDir is the $TMPDIR in a scratch directory whose other files fail the attempt.
+	tempDir = ".tmp"
 )
 
 // scratch is the scratch directory of one attempt. The attempt's goroutine owns it.
 type scratch struct {
 	parent       disk.Dir
 	name         string
-	fullDiskMark int64 // from store.fullDisk, before the command started
+	temp         string // tempDir, or "" if any file may be deleted
+	fullDiskMark int64  // from store.fullDisk, before the command started
 }
 
 func (s *scratch) path() string { return filepath.Join(s.parent.Path(), s.name) }
@@ -57,23 +60,28 @@ func (r *runner) createScratch(in *input) error {
 	if err != nil {
 		return err
 	}
-	return dir.Close()
+	defer func() { _ = dir.Close() }() // nothing in it needs to be durable
+	if !r.cfg.ChecksScratch || r.cfg.Out != "" {
+		return nil
+	}
+	in.scratch.temp = tempDir
+	temp, err := dir.Sub(tempDir, true)
+	if err != nil {
+		return err
+	}
+	return temp.Close()
 }
 
-// reportScratchFiles reports the first successful importer that leaves a file in its scratch directory. The runner cannot tell
-// a temporary file from the work of a command such as `tar xf {}`.
-func (r *runner) reportScratchFiles(in *input) {
-	if in.scratch == nil {
-		return
-	}
-	file, _ := firstFile(in.scratch.parent, in.scratch.name) // the command may have removed the directory
+// checkNoFiles returns errLeftFiles if the command has left a file outside its $TMPDIR. Such a file may be all that the
+// command has made of its input, as with `tar xf {}`.
+func (s *scratch) checkNoFiles() error {
+	isLeft := func(path string, _ fs.FileMode) bool { return !strings.HasPrefix(path, s.temp+"/") }
+	file, _ := findFile(s.parent, s.name, "", isLeft) // the command may have removed the directory
 	if file == "" {
-		return
+		return nil
 	}
-	r.leftFiles.Do(func() {
-		r.reportError(fmt.Errorf("%q: the command has left %q in its current directory, which is deleted after each attempt; "+
-			"if you need such files, make the command write to an absolute path", in.path, file))
-	})
+	return fmt.Errorf("%w in its current directory, such as %q, and they are deleted; make it write to an absolute path; "+
+		"if they are temporary, make it use $TMPDIR, or add --discard-files", errLeftFiles, file)
 }
 
 // closeScratch deletes the scratch directory of an attempt, if it has one. The command may have moved its input there, so

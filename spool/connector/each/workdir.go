@@ -137,8 +137,7 @@ func (in *input) checkNoLeftovers() error {
 	if leftover == "" {
 		return nil
 	}
-	in.wasReplaced = in.original != nil && in.checkInput() != nil // restore then recreates it, even if no sender retains it
-	return fmt.Errorf("%w, such as %q, and the worker would delete them; make it write to an absolute path, or to $TMPDIR if they are temporary, "+
+	return fmt.Errorf("%w beside its input, such as %q, and the worker would delete them; make it write to an absolute path, or to $TMPDIR if they are temporary, "+
 		"or use {result} and an invitation with --send", errLeftFiles, leftover)
 }
 

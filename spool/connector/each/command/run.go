@@ -32,6 +32,8 @@ type Attempt struct {
 	// Scratch, if set, is the command's current directory and its directory for temporary files. Its name comes from
 	// [NewScratchName].
 	Scratch string
+	// Temp, if set, is the subdirectory of Scratch that takes the temporary files instead.
+	Temp string
 	// Stdout and Stderr receive the command's output. After an error, the command's next write fails.
 	Stdout, Stderr io.Writer
 	// Timeout limits the run time. 0 means no limit.
@@ -117,7 +119,7 @@ func (a Attempt) command(ctx context.Context) (cmd *exec.Cmd, opened []*os.File,
 	if a.Scratch != "" {
 		cmd.Dir = a.Scratch
 		cmd.Env = append(cmd.Env, "PWD="+a.Scratch)
-		shortPath := addShortPath(a.Scratch)
+		shortPath := filepath.Join(addShortPath(a.Scratch), a.Temp)
 		for _, name := range tempVariables {
 			cmd.Env = append(cmd.Env, name+"="+shortPath)
 		}

@@ -19,6 +19,7 @@ import (
 func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
 	f := cmd.Flags()
 	f.BoolVar(&cfg.Scratch, "scratch", true, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
+	f.Bool("discard-files", false, "let a command without a place for results leave files in its current directory (default: only if you give --scratch)")
 	f.StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file, as a filter needs: `fail|drop` (default: fail)")
 	f.BoolVar(&cfg.KeepEmpty, "keep-empty", true, "publish an empty standard output if the input was empty too, as a .done file is")
 	f.BoolVar(&cfg.KeepTime, "keep-time", false, "give each result the modification time of its input")
@@ -43,6 +44,7 @@ func (s *serviceFlags) prepareCommand(c *cli.Call, cfg *each.Config, hasOutput b
 	for _, warning := range cfg.Warnings() {
 		warn(warning)
 	}
+	cfg.ChecksScratch = !discardsFiles(c.Cmd)
 	if isService(c) && !s.start {
 		if kept := keepFormerDefaults(c.Cmd, cfg, hasOutput); len(kept) > 0 {
 			warn(fmt.Errorf("this service runs with %s, as it did before version 0.13.0; to get the safer defaults, repeat its command with --start",
@@ -74,10 +76,21 @@ func (s *serviceFlags) checkRelativeArguments(c *cli.Call, cfg *each.Config, has
 		paths[0], program, shellWords(line))
 }
 
+// discardsFiles reports whether the user has agreed that an importer's files in its current directory are deleted.
+func discardsFiles(cmd *cobra.Command) bool {
+	if flag := cmd.Flags().Lookup("discard-files"); flag.Changed {
+		return flag.Value.String() == "true"
+	}
+	return cmd.Flags().Changed("scratch")
+}
+
 // storeDefaults marks the flags as given whose absence keepFormerDefaults would interpret.
-func storeDefaults(cmd *cobra.Command, hasOutput bool) error {
+func storeDefaults(cmd *cobra.Command, hasOutput bool) (err error) {
 	f := cmd.Flags()
-	err := f.Set("scratch", f.Lookup("scratch").Value.String())
+	if !hasOutput && !discardsFiles(cmd) {
+		err = f.Set("discard-files", "false") // the stored --scratch would imply it
+	}
+	err = errors.Join(err, f.Set("scratch", f.Lookup("scratch").Value.String()))
 	if hasOutput && !f.Changed("empty") {
 		err = errors.Join(err, f.Set("empty", string(each.EmptyFail)))
 	}

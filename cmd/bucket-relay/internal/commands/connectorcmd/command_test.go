@@ -41,3 +41,22 @@ func TestServiceKeepsTheDefaultsUnderWhichItWasInstalled(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheUserLetsAnImporterLoseItsFiles(t *testing.T) {
+	var s serviceFlags
+	s.register(&cobra.Command{})
+	for _, c := range []struct {
+		given    []string
+		discards bool
+	}{{nil, false}, {[]string{"--scratch"}, true}, {[]string{"--discard-files"}, true}} {
+		cmd, _ := parseCommandFlags(t, c.given...)
+		inForeground := discardsFiles(cmd)
+		if err := storeDefaults(cmd, false); err != nil {
+			t.Fatal(err)
+		}
+		service, _ := parseCommandFlags(t, s.flagsForService(cmd.Flags())...)
+		if asService := discardsFiles(service); inForeground != c.discards || asService != c.discards {
+			t.Errorf("%q discards files: %t, and as a service: %t", c.given, inForeground, asService)
+		}
+	}
+}
