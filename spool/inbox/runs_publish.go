@@ -254,17 +254,20 @@ func (b *runBatch) sumResults(last *staging) (sum spool.Digest, _ error) {
 	return sum, err
 }
 
-// dropRun drops a complete run that has turned out to be needless. It records the run as published, so that the inbox does
-// not hold a result that is sent again.
+// dropRun drops a complete run that has turned out to be needless. It records the run as published, so that the inbox holds
+// neither a result that is sent again nor the incomplete runs that this run has followed.
 func (b *runBatch) dropRun(last *staging, v verdict) error {
 	if v == runWanted {
 		return nil
 	}
-	if p := last.claims.runPlan; p.Run.Results > 1 {
+	if p := last.claims.runPlan; p.Run.Results > 1 || v == runSuperseded {
 		b.changes = append(b.changes, func(tx *bbolt.Tx) error {
 			return errors.Join(b.runs.recordInput(tx, p), writeRecord(tx, bucketOutputs, p.repeatKeys()[0], p.Run.Version))
 		})
 		if err := b.discard(p, ""); err != nil {
+			return err
+		}
+		if err := b.discardOthers(p.Run); err != nil {
 			return err
 		}
 	}
