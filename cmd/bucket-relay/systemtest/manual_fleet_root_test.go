@@ -143,7 +143,8 @@ func (hosts taskHosts) checkExchange(t *testing.T, sites ...string) {
 	t.Logf("all sites have sent and received after %v", time.Since(began).Round(time.Millisecond))
 }
 
-var tillCommand = regexp.MustCompile(`^echo \S+ \| sudo -u bucket-relay tee /srv/relay/out/\S+$`)
+// tillCommand stands in for a till, which writes a file. `wait` spares the reader the file's settle time.
+var tillCommand = regexp.MustCompile(`^(echo \S+ \| sudo -u bucket-relay tee /srv/relay/out/\S+|sudo bucket-relay wait)$`)
 
 // checkSitesOnlyJoin fails unless each site runs one command, which is join, and otherwise only writes to its outboxes.
 func checkSitesOnlyJoin(t *testing.T, page string) {
