@@ -47,7 +47,8 @@ type Account struct {
 // recordedAccount counts the records as if the outbox had no copies. It needs no walk.
 func recordedAccount(records *ledger.Records) Account {
 	var a Account
-	for _, state := range []ledger.State{ledger.Unqueued, ledger.Discarded, ledger.Unaccepted, ledger.OwnResult, ledger.Skipped, ledger.Copied} {
+	states := []ledger.State{ledger.Unqueued, ledger.Discarded, ledger.Unaccepted, ledger.OwnResult, ledger.Skipped, ledger.Copied}
+	for _, state := range states {
 		column := a.columnOf(state)
 		total := records.Total(state)
 		*column = Amount{Files: total.Files, Bytes: total.Bytes}

@@ -51,12 +51,9 @@ func (r *request) openAll() openedFiles {
 			r.results[i].Err = link.ErrBehind
 			continue
 		}
-		o, release, err := r.open(f)
+		o, release, err := r.openDescribed(f)
 		if release != nil {
 			opened.releases = append(opened.releases, release)
-		}
-		if err == nil {
-			err = r.describeJob(f, &o)
 		}
 		if err != nil {
 			r.results[i].Err = &link.Error{Outcome: link.Refused, Code: link.CodeSource, Err: err}
@@ -115,9 +112,19 @@ func (r *request) positionOf(o link.Offer) spool.Position {
 	return position
 }
 
-// describeJob adds what a worker needs to know of a job, or an inbox of a result.
+// openDescribed is like open, and adds what a worker needs to know of a job, or an inbox of a result.
+func (r *request) openDescribed(f *file) (link.Offer, func(), error) {
+	o, release, err := r.open(f)
+	if err != nil {
+		return o, release, err
+	}
+	err = r.describeJob(f, &o)
+	return o, release, err
+}
+
 func (r *request) describeJob(f *file, o *link.Offer) (err error) {
-	if o.Retry, err = r.from.files.RetryOf(f.item); err != nil {
+	o.Retry, err = r.from.files.RetryOf(f.item)
+	if err != nil {
 		return err
 	}
 	mayBeJob := r.expectsRetention() || (r.receipts == noReceipt && !f.item.Fixed)
