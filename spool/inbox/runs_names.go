@@ -328,7 +328,7 @@ const (
 	remedyMove       = "move that entry out of the inbox, then retry the job"
 	remedyReplace    = "move that file out of the inbox, or give the inbox the option replace to overwrite such files, then retry the job"
 	remedyOtherInput = "to keep both, make the command choose different names and retry the job; " +
-		"if this input is unwanted, exclude it with the option match and remove the failed job; " +
+		"if this input is unwanted, name it in the option exclude and remove the failed job; " +
 		"if the other is, exclude it, delete its results and retry"
 )
 

@@ -24,7 +24,7 @@ const slowCommandTime = 15 * time.Minute
 var (
 	// errNoOutput is returned for a command that has succeeded without output, if that counts as a failure.
 	errNoOutput = errors.New("the command exited with 0")
-	// errLeftFiles is returned for a job without a place for results that has left files which the runner would delete.
+	// errLeftFiles is returned for a job without results that has left files which the runner would delete.
 	errLeftFiles = errors.New("the command left files")
 )
 
@@ -54,8 +54,9 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	if deletesLeftovers && classify(end) == verdictDone {
 		end.err = in.checkNoLeftovers()
 	}
-	if in.scratch != nil && in.scratch.temp != "" && classify(end) == verdictDone {
-		end.err = in.scratch.checkNoFiles()
+	leftFiles := in.scratch.checkNoFiles()
+	if in.output == nil && classify(end) == verdictDone {
+		end.err = leftFiles
 	}
 	if errors.Is(end.err, errLeftFiles) { // restore then recreates a removed input, even if no sender retains it
 		in.wasReplaced = in.original != nil && in.checkInput() != nil
@@ -70,7 +71,7 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	if in.checkInput() == nil { // once the input is removed, recovery would keep the directory
 		r.closeScratch(in, true)
 	}
-	end.err = r.finishOutput(in, wasInputEmpty, res)
+	end.err = r.finishOutput(in, wasInputEmpty, leftFiles, res)
 	if res.IsDropped && log.Text() != "" { // a shell pipe can fail and still exit with 0
 		r.reportError(fmt.Errorf("%q is removed without an output: the command exited with 0, but wrote %q to %s", in.path, log.LastLine(), r.cfg.logStreams()))
 	}
@@ -79,7 +80,8 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 		return verdictDone, end
 	case errors.Is(end.err, errNoOutput), errors.Is(end.err, errInvalidResult), errors.Is(end.err, errFillsDisk):
 		return verdictFailed, end
-	case errors.Is(end.err, spool.ErrName), errors.Is(end.err, errNameTaken), errors.Is(end.err, spool.ErrTooLarge):
+	case errors.Is(end.err, spool.ErrName), errors.Is(end.err, errNameTaken), errors.Is(end.err, spool.ErrTooLarge),
+		errors.Is(end.err, errLeftFiles):
 		return verdictRejected, end
 	}
 	end.err = fmt.Errorf("cannot store the command's output: %w", end.err)
@@ -131,8 +133,9 @@ func (r *runner) runWith(in *input, log *command.Log) commandResult {
 	return end.withWriteError(stdout.Err)
 }
 
-// finishOutput publishes the output of a successful command. Config.Empty decides about an empty one.
-func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error {
+// finishOutput publishes the output of a successful command. Config.Empty decides about an empty one, unless leftFiles
+// shows that the command has written elsewhere.
+func (r *runner) finishOutput(in *input, wasInputEmpty bool, leftFiles error, res *Result) error {
 	out := in.output
 	isEmpty, err := out.content.inspect()
 	if err != nil {
@@ -149,6 +152,8 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, res *Result) error 
 		}
 	case r.cfg.Empty != EmptyDrop && !wasInputEmpty:
 		return fmt.Errorf("%w, but %s (--empty drop allows that)", errNoOutput, r.cfg.withoutOutput())
+	case leftFiles != nil:
+		return leftFiles
 	default:
 		res.IsDropped = true
 	}

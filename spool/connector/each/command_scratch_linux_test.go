@@ -93,6 +93,18 @@ func TestImporterFailsIfItLeavesFilesInItsCurrentDirectory(t *testing.T) {
 	wantFiles(t, "inputs", tree(t, w.in), "unpacked=unpacked")
 }
 
+func TestFilterDropsNoInputWhoseCommandLeavesFiles(t *testing.T) {
+	t.Parallel()
+	w := newScratchFixture(t, `case $RELAY_NAME in unpacked) : >page;; passed) : >log; cp "$1" "$2";; esac`)
+	w.cfg.ChecksScratch = true
+	w.cfg.Empty = EmptyDrop
+	w.put("filtered", "passed", "unpacked")
+	w.runUntil("filtered done", "passed done", "unpacked set-aside")
+	if d := w.dead()[0]; d.Code != codeLeftFiles {
+		t.Errorf("got %+v", d)
+	}
+}
+
 func TestRetryGetsAnEmptyScratchDirectory(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, `test -z "$(ls -A)" || exit 65; mkdir sub; : >sub/page; chmod 500 sub; test $RELAY_ATTEMPT = 2`)

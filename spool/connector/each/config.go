@@ -59,8 +59,8 @@ type Config struct {
 	Command []string
 	// Scratch gives each attempt an empty directory as its current directory and $TMPDIR, and deletes it afterwards.
 	Scratch bool
-	// ChecksScratch fails a command without Out that leaves a file in its scratch directory. Its $TMPDIR is then a
-	// subdirectory, which may keep files.
+	// ChecksScratch fails a command that may succeed without output, if it leaves a file in its scratch directory instead.
+	// Its $TMPDIR is then a subdirectory, which may keep files.
 	ChecksScratch bool
 	// ScratchParent is the directory for [ScratchDir], on the file system of the inbox. The default is the journal.
 	ScratchParent string

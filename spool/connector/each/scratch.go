@@ -61,7 +61,8 @@ func (r *runner) createScratch(in *input) error {
 		return err
 	}
 	defer func() { _ = dir.Close() }() // nothing in it needs to be durable
-	if !r.cfg.ChecksScratch || r.cfg.Out != "" {
+	needsOutput := r.cfg.Out != "" && r.cfg.Empty != EmptyDrop
+	if !r.cfg.ChecksScratch || needsOutput {
 		return nil
 	}
 	in.scratch.temp = tempDir
@@ -75,13 +76,17 @@ func (r *runner) createScratch(in *input) error {
 // checkNoFiles returns errLeftFiles if the command has left a file outside its $TMPDIR. Such a file may be all that the
 // command has made of its input, as with `tar xf {}`.
 func (s *scratch) checkNoFiles() error {
+	if s == nil || s.temp == "" {
+		return nil
+	}
 	isLeft := func(path string, _ fs.FileMode) bool { return !strings.HasPrefix(path, s.temp+"/") }
 	file, _ := findFile(s.parent, s.name, "", isLeft) // the command may have removed the directory
 	if file == "" {
 		return nil
 	}
-	return fmt.Errorf("%w in its current directory, such as %q, and they are deleted; make it write to an absolute path; "+
-		"if they are temporary, make it use $TMPDIR, or add --discard-files", errLeftFiles, file)
+	return fmt.Errorf("%w in its current directory, such as %q, and they are deleted; make it write to an absolute path, "+
+		"or to {result-dir} if it has results; if they are temporary, make it use $TMPDIR, or add --discard-files",
+		errLeftFiles, file)
 }
 
 // closeScratch deletes the scratch directory of an attempt, if it has one. The command may have moved its input there, so

@@ -19,7 +19,7 @@ import (
 func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
 	f := cmd.Flags()
 	f.BoolVar(&cfg.Scratch, "scratch", true, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
-	f.Bool("discard-files", false, "let a command without a place for results leave files in its current directory (default: only if you give --scratch)")
+	f.Bool("discard-files", false, "let a command without output leave files in its current directory (default: only if you give --scratch)")
 	f.StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file, as a filter needs: `fail|drop` (default: fail)")
 	f.BoolVar(&cfg.KeepEmpty, "keep-empty", true, "publish an empty standard output if the input was empty too, as a .done file is")
 	f.BoolVar(&cfg.KeepTime, "keep-time", false, "give each result the modification time of its input")
@@ -76,7 +76,7 @@ func (s *serviceFlags) checkRelativeArguments(c *cli.Call, cfg *each.Config, has
 		paths[0], program, shellWords(line))
 }
 
-// discardsFiles reports whether the user has agreed that an importer's files in its current directory are deleted.
+// discardsFiles reports whether the user has agreed that a command without output loses its files.
 func discardsFiles(cmd *cobra.Command) bool {
 	if flag := cmd.Flags().Lookup("discard-files"); flag.Changed {
 		return flag.Value.String() == "true"
@@ -87,7 +87,8 @@ func discardsFiles(cmd *cobra.Command) bool {
 // storeDefaults marks the flags as given whose absence keepFormerDefaults would interpret.
 func storeDefaults(cmd *cobra.Command, hasOutput bool) (err error) {
 	f := cmd.Flags()
-	if !hasOutput && !discardsFiles(cmd) {
+	mayLackOutput := !hasOutput || f.Lookup("empty").Value.String() == string(each.EmptyDrop)
+	if mayLackOutput && !discardsFiles(cmd) {
 		err = f.Set("discard-files", "false") // the stored --scratch would imply it
 	}
 	err = errors.Join(err, f.Set("scratch", f.Lookup("scratch").Value.String()))
