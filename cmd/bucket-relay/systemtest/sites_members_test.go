@@ -3,11 +3,14 @@
 package systemtest
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -46,6 +49,7 @@ func TestReleasedAndRestrictedSitesLoseTheirMember(t *testing.T) {
 		sites[name], ins = site, append(ins, site.inboxes[0])
 	}
 	members[0].awaitListed("c1", "c2", "current", "fixed", "old", "proxied")
+	members[0].awaitNoReservation()
 	mustRelay(t, out, ins, 3)
 	sites["old"].awaitCollectors("c1", "c2", "current", "fixed", "old", "proxied")
 	mustRelay(t, sites["old"].outboxes[0], ins, 3)
@@ -71,6 +75,25 @@ func TestReleasedAndRestrictedSitesLoseTheirMember(t *testing.T) {
 	}
 	members[0].start()
 	members[1].awaitMatch("status --check", `\bOK\b`)
+}
+
+// awaitNoReservation waits until the leader has ended the reservations of sites whose inboxes have an id of their own.
+// A file that is sent earlier also enters the reservation's queue.
+func (n *node) awaitNoReservation() {
+	n.w.t.Helper()
+	pollCommand(n.w.t, n.name+" to list no reservation", func() (bool, string) {
+		text, err := n.cliCommand("collectors", "--json").Output()
+		var table httpapi.Clusters
+		if err := errors.Join(err, json.Unmarshal(text, &table)); err != nil {
+			return false, err.Error()
+		}
+		for _, cluster := range table.Clusters {
+			if slices.ContainsFunc(cluster.Collectors, httpapi.ClusterCollector.IsReservation) {
+				return false, string(text)
+			}
+		}
+		return true, ""
+	})
 }
 
 func TestHubMovesToAnotherPortWithoutALogin(t *testing.T) {
