@@ -121,8 +121,7 @@ func localInbox(cluster string, isForRoot bool) string {
 }
 
 func shareRemedy(inbox, share string, isService bool) message.Text {
-	command := message.Run("each", message.Path(inbox)).With("--out", message.Path(share)).
-		With("--share").With("--subdirectories")
+	command := message.Run("each", message.Path(inbox)).With("--out", message.Path(share)).With("--share")
 	user := " as the node's user"
 	if isService {
 		command = command.With("--start").AsRoot()
