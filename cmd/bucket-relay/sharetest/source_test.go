@@ -37,7 +37,7 @@ func TestChangedFileIsCopiedAgain(t *testing.T) {
 		put(t, v.stored, files{"run.csv": "1"})
 		n.awaitDelivered(files{"run.csv": "1"})
 		put(t, v.stored, files{"run.csv": "2"})
-		n.awaitDelivered(files{"run.csv": "1", "run~2.csv": "2"})
+		n.awaitDelivered(files{"run.csv": "2"})
 	})
 }
 
