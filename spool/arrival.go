@@ -33,7 +33,7 @@ type Arrival struct {
 	// Position orders the versions of a file from one node.
 	Position Position
 	// Retry is 0 unless an operator has retried the item's job. It rises with each such retry, and is above the seq of the
-	// item's first id. The results of a retry replace those of the earlier runs.
+	// item's first id. The results of a retry replace the results of the earlier runs.
 	Retry uint64
 	// Resent is 0 unless the item is a copy from its outbox's archive. It is the seq of that resend for every collector.
 	Resent uint64

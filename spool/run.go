@@ -44,7 +44,7 @@ type Run struct {
 	IsRetained bool
 	// IsAnonymous reports that the job's file had no origin. Such a run belongs to no pool, and is its own input.
 	IsAnonymous bool
-	// MayBeSplit reports that the text form is that of version 0.12.0, whose outbox may give the results to different inboxes.
+	// MayBeSplit reports that the run has the text form of version 0.12.0, whose outbox may give the results to different inboxes.
 	MayBeSplit bool
 }
 

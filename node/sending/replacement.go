@@ -76,7 +76,7 @@ func (rs *replacements) lookUp(to link.Endpoint) (_ statedReplacement, isRecent 
 func (o *Outboxes) AreResultsReplaced(ctx context.Context, dir string) bool {
 	roles := o.dirs.roles()
 	i := slices.IndexFunc(roles, func(r *role) bool {
-		realPath, _ := safepath.RealPath(r.cfg.Spool) // a missing directory is not the one that gets the results
+		realPath, _ := safepath.RealPath(r.cfg.Spool) // a missing directory gets no results
 		return dir == "" || realPath == dir
 	})
 	if i < 0 {

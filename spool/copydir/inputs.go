@@ -15,7 +15,7 @@ import (
 // maxExtensions bounds the cost of looking for the files that share a stem.
 const maxExtensions = 256
 
-// Inputs tells an uploader what has become of the originals of its jobs. It reads no disk, and is safe for concurrent use.
+// Inputs reports to an uploader what has become of the originals of its jobs. It reads no disk, and is safe for concurrent use.
 //
 // The records have only hashes of their names. To find the deleted files beside a job, Inputs therefore keeps the extensions
 // of all recorded names, and the latest deletions of each directory.

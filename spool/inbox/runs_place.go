@@ -72,7 +72,7 @@ func (c *nameClaims) place(last row) error {
 	return taken
 }
 
-// try makes a placement that of the run, and checks that each result can have its path.
+// try gives the run a placement, and checks that each result can have its path.
 func (c *nameClaims) try(p placement, last row) error {
 	in := c.runs.in
 	c.Place = p

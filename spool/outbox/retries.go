@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// An operator's retry of a job starts a new run, whose results replace those of the failed run. The outbox therefore
+// An operator's retry of a job starts a new run, whose results replace the failed run's results. The outbox therefore
 // numbers the retries of a job; see [spool.Arrival.Retry]:
 //
 //	retries/<name as in first-ids/>    the number in hexadecimal; follows its file through moves, and is removed with it

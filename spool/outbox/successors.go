@@ -142,7 +142,7 @@ func inputOf(name string, original fileKey) inputKey {
 	return inputKey(sum[:])
 }
 
-// announce counts files that are about to be claimed, and durably records those that succeed other files. A failure
+// announce counts files that are about to be claimed, and durably records the files that succeed other files. A failure
 // does not stop the claim.
 func (s *successors) announce(claims []*claim, recordOf func(*claim) positionRecord) {
 	s.changing.Lock()

@@ -177,7 +177,7 @@ func (o *outdatedJobs) endRetained(ctx context.Context, at *jobsAt, b *jobBatch)
 	return left + running, err
 }
 
-// endOutdated reserves the files of a batch, and drops those that deleteAtHolder returns. It returns the number of the others.
+// endOutdated reserves the files of a batch, and drops the files that deleteAtHolder returns. It returns how many remain.
 func (b *jobBatch) endOutdated(ctx context.Context, reason string, deleteAtHolder func() []*retainedFile) (left int, _ error) {
 	selected := len(b.files)
 	if selected == 0 || b.queue.reserve(b, false) != nil {

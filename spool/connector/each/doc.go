@@ -41,7 +41,7 @@
 // the run to the results' inbox. outputlog.go records results for a trace, and unsent.go reports results that an outbox
 // leaves out. share.go and outmount.go keep the outputs off the bare mount point of a share or a disk.
 //
-// In a directory that is no outbox, versions.go replaces the results of a copied file, and results_number.go numbers those of
+// In a directory that is no outbox, versions.go replaces the results of a copied file, and results_number.go numbers the results of
 // a moved file.
 //
 // backoff.go schedules retries, and dead.go stores dead letters. recover.go recovers the inputs and the outputs after a

@@ -102,7 +102,7 @@ func (m *outMount) check() error {
 }
 
 // hostMountPoint returns the mount point that holds a path. In a sandbox, a bare mount point may be a mount itself, and
-// only the host's table tells the difference.
+// only the host's table shows the difference.
 func hostMountPoint(path string) (string, error) {
 	if point := mount.Inherited().MountPoint(path); point != "" {
 		return point, nil
