@@ -46,6 +46,9 @@ type runPlan struct {
 	// Variant is set from R2 on if differing runs of the job all count. It depends on the names and contents of the results.
 	Variant spool.Branch `json:"variant,omitempty"`
 	Place   placement    `json:"place,omitzero"`
+	// Predecessors has the owners of the deleted originals that the run's input follows. R2 finds them, and R5 removes
+	// their other results.
+	Predecessors []spool.InputID `json:"predecessors,omitempty"`
 }
 
 // runOf returns the run that the inbox assumes for a result. It does not wait for results that may go to another inbox,

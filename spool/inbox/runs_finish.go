@@ -266,7 +266,7 @@ func (b *runBatch) removeStale(c *nameClaims) error {
 	if err != nil {
 		return err
 	}
-	return b.runs.eachObsolete(c.runPlan, prefix, func(outputKey, name string, result resultRecord) error {
+	return b.runs.eachReplaced(c.runPlan, prefix, func(outputKey, name string, result resultRecord) error {
 		if unrecorded[name] {
 			return nil
 		}
@@ -295,6 +295,19 @@ func (b *runBatch) foldedPaths(p runPlan) (map[string]bool, error) {
 		}
 		return nil
 	})
+}
+
+// eachReplaced is eachObsolete, and then visits the results of the run's predecessors.
+func (rs *runStore) eachReplaced(p runPlan, prefix string, visit func(outputKey, name string, result resultRecord) error) error {
+	if err := rs.eachObsolete(p, prefix, visit); err != nil {
+		return err
+	}
+	for _, owner := range p.Predecessors {
+		if err := rs.eachObsolete(p, string(owner), visit); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eachObsolete visits the entries of the bucket outputs that have a prefix, and that a run makes obsolete. name is "" for

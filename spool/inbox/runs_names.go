@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -23,7 +24,7 @@ var (
 	errOvertaken = errors.New("the result of a later input has that name")
 )
 
-// nameClaims decides which names one run may take. It changes nothing. One goroutine uses it at a time.
+// nameClaims decides which names one run may take. It changes only its plan. One goroutine uses it at a time.
 type nameClaims struct {
 	runs *runStore
 	runPlan
@@ -193,6 +194,9 @@ func (c *nameClaims) checkFile(name string, st disk.Stat, content *spool.Digest)
 		if existing.Run == c.Run.ID && content == nil {
 			return spool.ErrResultName
 		}
+		if other.isPredecessorOf(c.Run) && !slices.Contains(c.Predecessors, existing.Input) {
+			c.Predecessors = append(c.Predecessors, existing.Input)
+		}
 		return c.checkUnchanged(name, st, existing, content)
 	}
 	if mayOverwrite && c.isMessage() {
@@ -295,10 +299,11 @@ func (c *nameClaims) readAhead(last row) {
 		return nil
 	})
 	input, isKnown, _ := rs.inputOf(c.Run.Owner())
-	if hasOlder := input.HasStale || input.Version.Compare(c.Run.Version) < 0; !isKnown || !hasOlder {
+	hasOlder := isKnown && (input.HasStale || input.Version.Compare(c.Run.Version) < 0)
+	if !hasOlder && len(c.Predecessors) == 0 {
 		return
 	}
-	_ = rs.eachObsolete(c.runPlan, string(c.Run.Owner()), func(_, name string, result resultRecord) error {
+	_ = rs.eachReplaced(c.runPlan, string(c.Run.Owner()), func(_, name string, result resultRecord) error {
 		if st, err := rs.in.dirs.root.Stat(name); err == nil {
 			_, _ = c.isUnchanged(name, st, result)
 		}

@@ -2,6 +2,8 @@ package inbox
 
 import (
 	"fmt"
+	"path"
+	"strings"
 
 	"go.etcd.io/bbolt"
 
@@ -116,6 +118,15 @@ func (r resultRecord) hasInputOf(run spool.Run, input inputRecord) bool {
 		return hasSamePath
 	}
 	return r.Input == spool.OwnerOf(run.Root, input.Pool)
+}
+
+// isPredecessorOf reports whether a run that may take a name from this input has taken the input's place, as film.mkv
+// follows film.avi. The results of any other deleted file may be all that is left of it.
+func (r inputRecord) isPredecessorOf(run spool.Run) bool {
+	stem := func(name string) string { return strings.TrimSuffix(name, path.Ext(name)) }
+	isOtherFormat := r.First.Path != run.First.Path && stem(r.First.Path) == stem(run.First.Path)
+	hasSamePools := r.Pool == run.Pool && (r.Entry == "" || r.Entry == run.EntryPool())
+	return isOtherFormat && hasSamePools
 }
 
 // isCopied also covers the records of version 0.12.0.

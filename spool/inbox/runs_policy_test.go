@@ -298,8 +298,31 @@ func TestDeletedOriginalGivesUpItsNames(t *testing.T) {
 	newTestRun("film.mkv", 5, "mkv", "film.mp4").with(follows).mustSend(t, in)
 	want(t, "the late job is superseded", newTestRun("film.avi", 3, "late", "film.jpg", "film.mp4").mustSend(t, in).Superseded, true)
 	newTestRun("film.avi", 7, "restored", "film.mp4").wantRejected(t, in, spool.ErrResultName, `"film.mkv"`)
-	wantTree(t, dir, "film.jpg=avi film.mp4=mkv")
+	wantTree(t, dir, "film.mp4=mkv")
 	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+}
+
+func TestOnlyASuccessorRemovesTheOtherResultsOfADeletedOriginal(t *testing.T) {
+	follows := func(r *spool.Run) { r.Deleted = r.Deleted.With("m.txt") }
+	for what, c := range map[string]struct {
+		next  testRun
+		files string
+	}{
+		"successor":      {newTestRun("m.md", 5, "new", "m.1"), "m.1=new m.3=edited m.jpg=old"},
+		"no shared name": {newTestRun("m.md", 5, "new", "m.9"), "m.1=old m.2=old m.3=edited m.9=new m.jpg=old"},
+		"another stem":   {newTestRun("n.txt", 5, "new", "m.1"), "m.1=new m.2=old m.3=edited m.jpg=old"},
+		"another pool":   {newTestRun("m.md", 5, "new", "m.1").with(inPreviews), "m.1=new m.2=old m.3=edited m.jpg=old"},
+	} {
+		t.Run(what, func(t *testing.T) {
+			dir := t.TempDir()
+			in := mustInbox(t, dir)
+			newTestRun("m.txt", 1, "old", "m.1", "m.2", "m.3").mustSend(t, in)
+			newTestRun("m.txt", 1, "old", "m.jpg").with(inPreviews).mustSend(t, in)
+			wantErr(t, "edit", os.WriteFile(filepath.Join(dir, "m.3"), []byte("edited"), 0o644), nil)
+			c.next.with(follows).mustSend(t, in)
+			wantTree(t, dir, c.files)
+		})
+	}
 }
 
 func TestRetryOfADeletedOriginalGivesWayToItsSuccessor(t *testing.T) {

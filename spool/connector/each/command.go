@@ -141,12 +141,19 @@ func (r *runner) finishOutput(in *input, wasInputEmpty bool, leftFiles error, re
 	if err != nil {
 		return err
 	}
-	if results, hasResults := out.content.(*results); hasResults && !isEmpty {
-		r.store.logPublication(results.plan(), r.reportError)
+	results, hasResults := out.content.(*results)
+	keepsEmpty := isEmpty && wasInputEmpty && r.cfg.KeepEmpty
+	if keepsEmpty && hasResults {
+		keepsEmpty, err = results.addEmptyVersion()
+		if err != nil {
+			return err
+		}
 	}
-	keepsEmpty := wasInputEmpty && r.cfg.KeepEmpty && !r.cfg.HasResults
 	switch {
 	case !isEmpty || keepsEmpty:
+		if hasResults {
+			r.store.logPublication(results.plan(), r.reportError)
+		}
 		if err := r.publish(in, out); err != nil {
 			return err
 		}

@@ -49,7 +49,8 @@ type Config struct {
 	// Share says that Out is on a network or FUSE file system. All files then wait while that is not mounted. The runner
 	// creates a missing Out on the share, and waits for a missing Inbox.
 	Share bool
-	// KeepEmpty publishes an empty standard output if the input was empty too. No other empty stream is published.
+	// KeepEmpty publishes an empty standard output if the input was empty too. No other empty stream is published. With
+	// HasResults, it publishes an empty file for an empty copied input that has no result.
 	KeepEmpty bool
 	// KeepTime gives each output the modification time of its input.
 	KeepTime bool

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path"
 	"path/filepath"
 	"strings"
 
@@ -56,6 +57,29 @@ func (r *results) inspect() (isEmpty bool, err error) {
 	c := collector{results: r, seesWriters: on.IsLocal()}
 	collectErr := c.collectDir(r.stage(), names.job, to, "")
 	return r.collected.files == 0, errors.Join(collectErr, to.Close())
+}
+
+// addEmptyVersion gives the run of an empty copied file one empty result with the input's name, and reports whether it has
+// done so. Only a run with a result reaches an inbox, and replaces the results of the earlier version.
+func (r *results) addEmptyVersion() (isAdded bool, _ error) {
+	name := r.baseName() + path.Ext(r.output.targetPath())
+	target := r.targetOf(name)
+	isSent := r.output.statement.covers(target) && r.output.checkIsSent(name, target) == nil
+	if !r.output.statement.run.IsCopied || !isSent {
+		return false, nil
+	}
+	dir, err := r.stage().Sub(r.output.names.part, true)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = dir.Close() }() // seal makes the directory durable
+	f, err := dir.Create(name, 0o666)
+	if err != nil {
+		return false, blameCommand(name, err)
+	}
+	r.collected.add(target, target)
+	r.output.statement.add(target)
+	return true, f.Close()
 }
 
 // collector moves the results out of the command's directory, and checks them.

@@ -61,6 +61,17 @@ func TestResultsOfACopiedFileAreVersionsInAPlainDirectory(t *testing.T) {
 	wantFiles(t, "staged outputs", staged)
 }
 
+func TestEmptiedInputReplacesItsResults(t *testing.T) {
+	t.Parallel()
+	w := newResultsFixture(t, splitWords)
+	w.cfg.KeepEmpty = true
+	w.processCopied("a.txt", 1, "one two", Done)
+	w.processCopied("a.txt", 2, "", Done)
+	wantFiles(t, "results of the empty version", tree(t, w.out), "a.txt=")
+	w.processCopied("a.txt", 3, "three", Done)
+	wantFiles(t, "results of the next version", tree(t, w.out), "a.three=a.txt three")
+}
+
 func TestVersionIsPublishedWholeAndOnceThroughAFaultAtEveryStep(t *testing.T) {
 	for how, fault := range faults() {
 		t.Run(how, func(t *testing.T) {

@@ -21,7 +21,7 @@ func registerCommandFlags(cmd *cobra.Command, cfg *each.Config) {
 	f.BoolVar(&cfg.Scratch, "scratch", true, "give each attempt an empty directory as its current directory and $TMPDIR, and delete it afterwards")
 	f.Bool("discard-files", false, "let a command without output leave files in its current directory (default: only if you give --scratch)")
 	f.StringVar((*string)(&cfg.Empty), "empty", "", "whether a success without output is a failure, or drops the file, as a filter needs: `fail|drop` (default: fail)")
-	f.BoolVar(&cfg.KeepEmpty, "keep-empty", true, "publish an empty standard output if the input was empty too, as a .done file is")
+	f.BoolVar(&cfg.KeepEmpty, "keep-empty", true, "publish an empty file for an empty input without output, such as a .done file")
 	f.BoolVar(&cfg.KeepTime, "keep-time", false, "give each result the modification time of its input")
 	f.BoolVar(&cfg.SendErrors, "send-errors", false, "let a site that has sent a file read what its command has printed, which may contain secrets")
 	cli.CompleteFlag(cmd, "empty", cli.OneOf(string(each.EmptyFail), string(each.EmptyDrop)))
