@@ -98,7 +98,7 @@ func TestUsedInvitationAdmitsNoSecondMachine(t *testing.T) {
 			w.members[i].wantEmptyInbox()
 			var logged []int // by each member, because a site also tries the members that it learns of
 			for _, m := range w.members {
-				logged = append(logged, m.logged.Count(other.Status().NodeID+` err="403`)+m.logged.Count("token rejected"))
+				logged = append(logged, m.logged.Count(other.Status().NodeID+` err="403`)+m.logged.Count(`reason="another machine`))
 			}
 			if slices.Max(logged) != 1 {
 				t.Errorf("the members have logged the refusal of %s %v times", other.name, logged)

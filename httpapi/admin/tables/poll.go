@@ -297,6 +297,9 @@ func (p *poll) recordReport() (wantsReport bool, err error) {
 	}
 	c.Proven = r.Authorize(httpapi.RightNode, c.NodeID) == nil
 	if !c.Proven && (r.TLS != nil || r.Authorize(httpapi.RightLegacy, "") != nil) {
+		if r.TLS != nil && len(r.TLS.PeerCertificates) == 0 { // the connection of a new site predates its certificate
+			r.MarkRejectionLogged()
+		}
 		return false, httpapi.Problemf(httpapi.ErrForbidden, "only node %s may report as that node, and it must present its certificate", c.NodeID)
 	}
 	var report httpapi.SiteReport
