@@ -15,7 +15,7 @@
 //	wine      runs the tests in files with the build tag wine
 //	shares    runs the tests in files with the build tag shares
 //	race      runs the quick, standard and full tiers under the race detector, sampled and in random order
-//	race-core does the same for the concurrent core only
+//	race-core does the same for the concurrent core only, with a sample of the tests of whole nodes
 //
 // These steps read the saved results, and run no test.
 //

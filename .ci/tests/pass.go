@@ -37,8 +37,12 @@ var allPasses = []pass{quickPass, standardPass, gatePass, fullPass, measuredPass
 // detectsRaces reports whether p runs under the race detector.
 func (p pass) detectsRaces() bool { return p == racePass || p == coreRacePass }
 
-// slowestUnderRace is the package that takes the race detector as long as the rest of the concurrent core.
-const slowestUnderRace = "./node"
+const (
+	// slowestUnderRace is the package whose tests would take the race detector longer than the rest of the gate.
+	slowestUnderRace = "./node"
+	// raceStride is the distance between the tests of that package in the race-core pass. The race pass runs all of them.
+	raceStride = 5
+)
 
 // concurrentCore lists the packages whose goroutines share the files, the table or the connections of a node.
 var concurrentCore = []string{
@@ -119,8 +123,8 @@ func (r *runner) plan(p pass) (plan, error) {
 		everything.env = append(everything.env, "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0")
 		// Timers of testing/synctest crash the detector on two processors (golang/go#78156).
 		everything.flags = append(everything.flags, "-race", "-cpu", "1", "-shuffle", "on")
-		// The package node needs about 20 minutes of processor time under the detector. Only a hang may reach the limit.
-		everything.flags = append(everything.flags, "-timeout", "40m")
+		// The package node needs about 30 minutes of processor time under the detector. Only a hang may reach the limit.
+		everything.flags = append(everything.flags, "-timeout", "90m")
 		return everything, nil
 	case rootPass, gatePass:
 		// The packages share the loop devices. The system tests limit themselves; see harness_slots_root_test.go.
@@ -158,18 +162,17 @@ func (r *runner) plan(p pass) (plan, error) {
 	return selected, nil
 }
 
-// coreRaceCommands returns the arguments of the race-core pass's commands. A process of that pass uses one processor,
-// so two processes share the tests of the slowest package.
+// coreRaceCommands returns the arguments of the race-core pass's commands. Of the slowest package, they select the quick
+// tests and a sample.
 func (r *runner) coreRaceCommands() [][]string {
-	var half []string
+	var sample []string
 	for i, t := range r.tests {
-		if t.dir == slowestUnderRace && i%2 == 0 {
-			half = append(half, t.name)
+		if t.dir == slowestUnderRace && (t.callsQuick || i%raceStride == 0) {
+			sample = append(sample, t.name)
 		}
 	}
-	pattern := matchExactly(half)
 	others := slices.DeleteFunc(slices.Clone(concurrentCore), func(dir string) bool { return dir == slowestUnderRace })
-	return [][]string{{"-run", pattern, slowestUnderRace}, {"-skip", pattern, slowestUnderRace}, others}
+	return [][]string{{"-run", matchExactly(sample), slowestUnderRace}, others}
 }
 
 // matchExactly returns a pattern for the tests with the given names.
