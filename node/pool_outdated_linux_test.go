@@ -117,6 +117,23 @@ func TestRetryDoesNotImportAVersionThatWasJustCorrected(t *testing.T) {
 	})
 }
 
+func TestFailedJobOfADeletedOriginalStaysAndCountsBesideTheOthers(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newImportingPool(t, 1)
+		s := p.senders[0]
+		mustDrop(t, s.dir, "prices", "bad")
+		mustDrop(t, s.dir, "stock", "good")
+		time.Sleep(time.Hour)
+		p.awaitFailed(1)
+		p.must(os.Remove(filepath.Join(s.dir, "out", "prices")))
+		s.awaitOutbox("the deletion", func(s httpapi.Spool) bool { return s.Account.Delivered == 1 })
+		if jobs := s.Spools().Spools[0].Account.Jobs; jobs != (httpapi.Jobs{Done: 1, Failed: 1}) {
+			t.Errorf("the jobs are %+v", jobs)
+		}
+	})
+}
+
 func TestImporterGetsEveryVersionThatWaits(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

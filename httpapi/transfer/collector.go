@@ -470,6 +470,7 @@ var routineCodes = map[string]bool{
 	link.CodeBehind:        true,
 	link.CodePatchRejected: true,
 	link.CodeAtLimit:       true,
+	link.CodeRunIncomplete: true,
 }
 
 // logRejection logs a rejection. It logs a warning if an operator may have to act, at most once per

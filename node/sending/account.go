@@ -66,7 +66,11 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 		}
 	}
 	retired := delivery.QueueStatus{Retained: r.uploader.RetiredOutcomes()}
-	a.Jobs = jobsOf(a.Account, st.Confirmed, retained, append(slices.Clip(queues), retired))
+	withJobs := a.Account
+	if retained.Failed > 0 {
+		withJobs.Delivered += r.uploader.FailedWithoutOriginal()
+	}
+	a.Jobs = jobsOf(withJobs, st.Confirmed, retained, append(slices.Clip(queues), retired))
 	isIdle := a.Jobs.ToGo == 0 || r.uploader.AwaitsRetries()
 	a.Jobs = r.pace.measure(a.Jobs, isIdle, a.Counting)
 	progress := r.uploader.Progress()

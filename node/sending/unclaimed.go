@@ -84,7 +84,8 @@ func (s unclaimedSteps) remedy(why intake.Reason, sample string) message.Text {
 	case why.Code == intake.CodeUnrouted:
 		return message.Format("%s; %s explains the rules", why.Remedy, routeCommand(sample))
 	case why.Code == intake.CodeUnknownCluster:
-		return message.Format("%s with %s on the receiving machine; %s lists the names", why.Remedy, message.Run("add").With("--collect").Mention(), message.Run("clusters"))
+		return message.Format("%s with %s on the receiving machine, or invite its workers with %s; %s lists the names",
+			why.Remedy, message.Run("add").With("--collect").Mention(), message.Run("invite").With("--work").Mention(), message.Run("clusters"))
 	case why.Code == intake.CodeDraining && len(collectors) > 0:
 		undo := message.RunOnMember("drain", message.CollectorID(collectors[0].ID)).With("--undo")
 		return message.Format("stop draining one of them, for example with %s, or %s", undo, why.Remedy)

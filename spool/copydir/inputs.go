@@ -57,6 +57,12 @@ func (in *Inputs) UncopiedVersion(name string) (size int64, exists bool) {
 	return r.Size, r.State() == ledger.Unqueued && r.IsDue() && r.IsUntouched()
 }
 
+// IsGone reports whether a file has no place in the [Account], because it was deleted or is excluded.
+func (in *Inputs) IsGone(name string) bool {
+	records, _ := in.snapshot()
+	return records != nil && !records.LookUp(name).State().IsPresent()
+}
+
 // DeletedBeside returns the deleted files whose results may have the names of a job's results: the files with its stem, and
 // then others in its directory, each the latest first. After a start, it waits until the log is loaded.
 func (in *Inputs) DeletedBeside(ctx context.Context, name string) (deleted spool.PathSums) {

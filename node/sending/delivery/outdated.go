@@ -236,6 +236,26 @@ func (u *Uploader) endOutdatedFailures(ctx context.Context) {
 	}
 }
 
+// FailedWithoutOriginal counts the failed jobs of a copied directory whose files were deleted or excluded since. Such a
+// job stays, because the outbox may have the only copy.
+func (u *Uploader) FailedWithoutOriginal() (jobs int) {
+	inputs := u.cfg.Inputs
+	if inputs == nil {
+		return 0
+	}
+	hasFailed := func(_ *holder, f *retainedFile) bool { return f.job().State == job.Failed }
+	for _, at := range selectJobs(u.allQueues(), hasFailed) {
+		for _, b := range at.batches {
+			for _, f := range b.files {
+				if inputs.IsGone(f.Name()) {
+					jobs++
+				}
+			}
+		}
+	}
+	return jobs
+}
+
 // HasJobs reports whether some cluster that the rules can select is known to treat its files as jobs.
 func (u *Uploader) HasJobs() bool {
 	return slices.ContainsFunc(u.routes().Selectable(), func(name fsm.ClusterName) bool { return u.clusterView(name).hasJobs() })
