@@ -90,6 +90,13 @@ type WorkInvitation struct {
 	Pool          string
 	Results       string // the cluster for results; empty if there is none
 	Expires       time.Time
+	Made          time.Time // zero if it is unknown
+}
+
+// EndsSoon reports whether the invitation is within TokenWarning of its expiry, and in the last quarter of its lifetime.
+func (inv WorkInvitation) EndsSoon(now time.Time) bool {
+	left := inv.Expires.Sub(now)
+	return left > 0 && left < min(TokenWarning, inv.Expires.Sub(inv.Made)/4)
 }
 
 // WorkInvitationOf describes a token, and reports whether it is for workers. Expires is zero.

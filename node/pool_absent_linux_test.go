@@ -149,6 +149,8 @@ func TestJobsAgeWhileThePoolHasNoWorker(t *testing.T) {
 		f.submit(2)
 		time.Sleep(10 * time.Minute)
 		f.hub.wantLate(10*time.Minute, false)
+		f.hub.awaitProblems(spool.CodeNoWorker, "cluster work has no worker")
+		f.hub.awaitProblems(spool.CodeRetrying)
 		time.Sleep(10 * time.Minute)
 		f.hub.wantLate(20*time.Minute, true)
 		f.startWorkers("w1")

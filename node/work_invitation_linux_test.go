@@ -77,13 +77,16 @@ func TestWorkersShareOneWarningOfTheirInvitation(t *testing.T) {
 		var err error
 		f.token, err = f.hub.adminClient().NewToken(t.Context(), httpapi.TokenRequest{
 			Site:    "farm",
-			Valid:   "24h",
+			Valid:   "30m",
 			Scopes:  first.Scopes,
 			Options: map[string][]string{"work": {"worker"}},
 		})
 		f.must(err)
 		f.hub.awaitProblems(spool.CodeTokenExpiry)
 		f.startWorkers("a", "b")
+		time.Sleep(time.Minute)
+		f.hub.awaitProblems(spool.CodeTokenExpiry)
+		time.Sleep(time.Until(f.token.Expires) - 5*time.Minute)
 		f.hub.awaitProblems(spool.CodeTokenExpiry, "warning: workers of cluster work use the invitation")
 		f.must(f.hub.adminClient().RevokeToken(t.Context(), first.ID))
 		f.hub.awaitProblems(spool.CodeTokenExpiry, "warning: the last invitation")

@@ -9,6 +9,7 @@ const (
 	CodePaused      Code = "paused"      // an operator has paused the outbox, queue or collector
 	CodeSendWindow  Code = "send-window" // files wait for the next send window
 	CodeRetrying    Code = "retrying"    // deliveries fail and are retried
+	CodeNoWorker    Code = "no-worker"   // jobs wait, because their pool has no worker
 	CodeAddress     Code = "address"     // a collector's node runs, but senders cannot use its address
 	CodeStranded    Code = "stranded"    // the collector has left the table, or the cluster has no collectors
 	CodeDraining    Code = "draining"    // a draining collector still receives files
@@ -96,6 +97,7 @@ var policies = map[Code]Policy{
 	CodeSendWindow: {SeverityNotice, "An operator has chosen it."},
 	CodeRetrying: {SeverityNotice, "The receiver may be a site that is switched off, so only the age of a file shows a failure. " +
 		"The operator sets its limit with --warn-after and in the alert RelayFilesLate."},
+	CodeNoWorker:  {SeverityNotice, "Workers come and go, so only the age of a job shows a failure."},
 	CodeStillOpen: {SeverityNotice, "The files are delivered, and are removed or replaced when the process closes them."},
 	CodeDraining:  {SeverityNotice, "An operator has chosen it, and the files are still delivered."},
 	CodeNotReady:  {SeverityNotice, "Every start and stop passes through it. The readiness probes report it."},

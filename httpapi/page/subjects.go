@@ -135,7 +135,8 @@ func (x subjects) addQueue(p *Problem, name string) (isExplained bool) {
 		p.Remedy = ""
 		p.subject = q.Node
 	}
-	return x.downClusters[q.Cluster] && p.Status == spool.StatusWaiting && p.Code == spool.CodeRetrying
+	lacksInbox := p.Code == spool.CodeRetrying || p.Code == spool.CodeNoWorker
+	return x.downClusters[q.Cluster] && p.Status == spool.StatusWaiting && lacksInbox
 }
 
 // addCluster reports whether the entries of nodes, sites and queues explain the problem.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/node/config"
@@ -147,7 +148,20 @@ func (m *Member) RecordInvitedServers(token string, servers []string) {
 // InvitedPools returns the pools that have invitations for workers.
 func (n *Network) InvitedPools() []httpapi.InvitedPool {
 	table, _ := n.Table()
-	return httpapi.InvitedPools(table)
+	pools := httpapi.InvitedPools(table)
+	m, _ := n.parts()
+	if m == nil || len(pools) == 0 {
+		return pools
+	}
+	tokens := m.View().Tokens
+	for _, pool := range pools {
+		for i, inv := range pool.Invitations {
+			if at := slices.IndexFunc(tokens, func(t fsm.Token) bool { return t.ID == inv.TokenID }); at >= 0 {
+				pool.Invitations[i].Made = time.UnixMilli(tokens[at].MadeMS)
+			}
+		}
+	}
+	return pools
 }
 
 // InvitedServers returns the servers of an invitation for workers, or nil if they are unknown.

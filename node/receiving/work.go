@@ -116,10 +116,11 @@ func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 func (s EachStatus) holdsOnlySpareFiles() bool { return s.isLimited && s.leftSince.IsZero() }
 
 // isAvoided reports whether senders avoid the worker because it keeps failing. Its failed files move to other workers, so
-// neither a retry nor a dead letter may be left to show that.
+// neither a retry nor a dead letter may be left to show that. After a dead letter, only the pause itself counts.
 func (s EachStatus) isAvoided() bool {
 	streak := s.Serving.Streak
-	return s.isWorker && s.Serving.IsRunning && streak.IsFailing() && streak.Reason != ""
+	isCurrent := streak.Reason != "" || streak.IsPaused()
+	return s.isWorker && s.Serving.IsRunning && streak.IsFailing() && isCurrent
 }
 
 // avoidedIssues returns the issue of a worker that senders avoid. Only further failed trials make it stuck, because the
@@ -129,11 +130,12 @@ func (s EachStatus) avoidedIssues(subject health.Subject) []health.Issue {
 		return nil
 	}
 	streak := s.Serving.Streak
+	cause := cmp.Or(streak.Reason, "its last files have failed for good")
 	c := spool.Waiting(spool.CodeEach,
-		"`bucket-relay each` keeps failing, so senders give its files to other workers: "+streak.Reason,
+		"`bucket-relay each` keeps failing, so senders give its files to other workers: "+cause,
 		"fix the cause, which the standard error of `each` shows; the worker gets a file as a trial within five minutes, or at once if you restart `each`")
 	c.Since = streak.Since
-	if streak.TrialAt.Sub(streak.Since) >= 2*connector.StuckAfter {
+	if streak.Reason != "" && streak.TrialAt.Sub(streak.Since) >= 2*connector.StuckAfter {
 		c.Status = spool.StatusStuck
 	}
 	return []health.Issue{subject.Issue("each-failing", c)}

@@ -139,14 +139,17 @@ func TestBurstsAndArchivesRaiseNoAlarmInADay(t *testing.T) {
 	})
 }
 
-// Dead letters have a notice of their own, and say nothing about the worker.
-func TestOnlyRetriesMakeAFailingWorkerReportItself(t *testing.T) {
-	for reason, want := range map[string]int{"": 0, "exit status 75": 1} {
+func TestFailingWorkerReportsItselfWhileItRetriesOrIsPaused(t *testing.T) {
+	for streak, want := range map[each.Streak]int{
+		{Files: 3}:                           0,
+		{Files: 3, Reason: "exit status 75"}: 1,
+		{Files: 3, TrialAt: time.Now().Add(4 * time.Minute)}: 1,
+	} {
 		s := running(0)
 		s.isWorker = true
-		s.Serving.Streak = each.Streak{Files: 3, Reason: reason}
+		s.Serving.Streak = streak
 		if got := s.avoidedIssues(health.Subject{}); len(got) != want {
-			t.Errorf("reason %q: got %+v", reason, got)
+			t.Errorf("%+v: got %+v", streak, got)
 		}
 	}
 }

@@ -83,13 +83,12 @@ func poolExpiry(pool httpapi.InvitedPool, sites []httpapi.Site, stranded int, no
 		return spool.Waiting(spool.CodeTokenExpiry, reason,
 			message.Format("%s; if the pool is no longer used, run only the last command", last.Remedy()))
 	}
-	if last.Expires.Sub(now) < httpapi.TokenWarning {
+	if last.EndsSoon(now) {
 		return spool.Waiting(spool.CodeTokenExpiry,
 			fmt.Sprintf("the last invitation for workers of cluster %s, %s, expires at %s", pool.Name, last.Name, at), last.Remedy())
 	}
 	for _, inv := range pool.Invitations {
-		endsSoon := now.Before(inv.Expires) && inv.Expires.Sub(now) < httpapi.TokenWarning
-		if endsSoon && slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == inv.TokenID && !s.Silent }) {
+		if inv.EndsSoon(now) && slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == inv.TokenID && !s.Silent }) {
 			return spool.Waiting(spool.CodeTokenExpiry,
 				fmt.Sprintf("workers of cluster %s use the invitation %s, which expires at %s", pool.Name, inv.Name, inv.Expires.Format(time.RFC3339)),
 				fmt.Sprintf("restart them with the invitation %s that expires at %s", last.Name, at))

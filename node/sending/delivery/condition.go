@@ -271,7 +271,7 @@ func (uq *unassignedQueue) conditionLocked(r *router, depth outbox.Depth) spool.
 	case !r.pauseOf(uq.cluster, "").OK():
 		return r.pauseOf(uq.cluster, "")
 	case r.AwaitsWorker(uq.cluster), len(r.listed[uq.cluster]) == 0 && r.Table.InvitesWorkers(uq.cluster):
-		return spool.NoWorker(spool.CodeRetrying, string(uq.cluster))
+		return spool.NoWorker(spool.CodeNoWorker, string(uq.cluster))
 	case len(r.listed[uq.cluster]) == 0:
 		return spool.Stuck(spool.CodeStranded, message.Format("cluster %s has no inboxes", uq.cluster),
 			message.Format("add an inbox to that cluster, or move the files to another cluster with %s",

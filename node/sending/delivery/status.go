@@ -125,7 +125,7 @@ func (u *Uploader) Status() []QueueStatus {
 			Cluster:      uq.cluster,
 			Depth:        depth,
 			Condition:    condition,
-			LacksWorker:  isPool && condition.Code == spool.CodeRetrying,
+			LacksWorker:  condition.Code == spool.CodeNoWorker || (isPool && condition.Code == spool.CodeRetrying),
 			IsHeld:       !u.router.pauseOf(uq.cluster, "").OK() || uq.env.awaitsWindow(uq.files),
 			HasDirectory: true,
 			Late:         uq.lateLocked(&u.router, depth.Oldest),

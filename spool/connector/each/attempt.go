@@ -61,6 +61,7 @@ type Result struct {
 	arrived       time.Time       // see input.arrived
 	began         time.Time
 	isTempFailure bool              // see verdictTempFailure
+	isRejected    bool              // see verdictRejected
 	isCheck       bool              // the result of Destination.Check, not of an attempt
 	isSystemEntry bool              // the output is in an outbox, which may leave it out
 	timedOut      bool              // an upload has exceeded Config.Timeout
@@ -138,6 +139,7 @@ func (r *runner) attempt(in *input) Result {
 		}
 	}
 	res.isTempFailure = v == verdictTempFailure
+	res.isRejected = v == verdictRejected
 	res.IsTracked = in.trackingID() != ""
 	res.TookS = time.Since(began).Seconds()
 	if end.err != nil {

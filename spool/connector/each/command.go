@@ -78,11 +78,11 @@ func (r *runner) runFor(in *input, log *command.Log, res *Result) (verdict, comm
 	switch {
 	case end.err == nil:
 		return verdictDone, end
+	case errors.Is(end.err, spool.ErrName), errors.Is(end.err, errNameTaken), errors.Is(end.err, spool.ErrTooLarge),
+		errors.Is(end.err, errLeftFiles), errors.Is(end.err, errTooManyResults):
+		return verdictRejected, end
 	case errors.Is(end.err, errNoOutput), errors.Is(end.err, errInvalidResult), errors.Is(end.err, errFillsDisk):
 		return verdictFailed, end
-	case errors.Is(end.err, spool.ErrName), errors.Is(end.err, errNameTaken), errors.Is(end.err, spool.ErrTooLarge),
-		errors.Is(end.err, errLeftFiles):
-		return verdictRejected, end
 	}
 	end.err = fmt.Errorf("cannot store the command's output: %w", end.err)
 	return verdictBlocked, end

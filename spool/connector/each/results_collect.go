@@ -23,8 +23,12 @@ const (
 	ownerRemedy = "let the user of `each` own the command's files and directories, for example with `docker run --user`"
 )
 
-// errInvalidResult is returned when a command has left something that cannot be published.
-var errInvalidResult = errors.New("cannot be published")
+var (
+	// errInvalidResult is returned when a command has left something that cannot be published.
+	errInvalidResult = errors.New("cannot be published")
+	// errTooManyResults is an errInvalidResult that every further attempt would repeat at great cost.
+	errTooManyResults = fmt.Errorf("the results %w", errInvalidResult)
+)
 
 func invalidResult(result, problem, remedy string) error {
 	return fmt.Errorf("the result %q %w, because it %s; %s", result, errInvalidResult, problem, remedy)
@@ -130,7 +134,7 @@ func (c collector) collectFile(from disk.Dir, name string, to disk.Dir, result s
 	r.collected.add(target, target)
 	r.output.statement.add(target)
 	if r.collected.files > r.limit {
-		return fmt.Errorf("the results %w, because there are more than %d; make the command pack them into an archive, or split the input", errInvalidResult, r.limit)
+		return fmt.Errorf("%w, because there are more than %d; make the command pack them into an archive, or split the input", errTooManyResults, r.limit)
 	}
 	if err := r.output.whileInUse(func() error { return from.Rename(name, to, name) }); err != nil {
 		return err

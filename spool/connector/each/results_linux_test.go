@@ -111,7 +111,11 @@ func TestInvalidResultFailsTheAttempt(t *testing.T) {
 			w.cfg.seams.maxResults = 3
 			mustSucceed(t, os.Mkdir(w.beside("secret"), 0o755), os.WriteFile(w.beside("secret/file"), []byte("secret"), 0o600))
 			f := w.track("a")
-			w.runUntil("a again", "a set-aside")
+			outcomes := []string{"a again", "a set-aside"}
+			if want == "more than 3" { // a second run would be as long, and as useless
+				outcomes = outcomes[1:]
+			}
+			w.runUntil(outcomes...)
 			if dead := w.dead(); len(dead) != 1 || !strings.Contains(dead[0].Reason, want) {
 				t.Errorf("dead letters: %+v", dead)
 			}

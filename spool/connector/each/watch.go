@@ -280,7 +280,7 @@ const (
 )
 
 // Streak counts the failures since the runner's start or its last success. It leaves out the retries that use up an
-// attempt, because a single poison file causes several of those.
+// attempt, because a single poison file causes several of those. It also leaves out invalid files.
 type Streak struct {
 	Files   int       `json:"files"`
 	Pauses  int       `json:"pauses,omitempty"`  // one more than the failed trials, once the runner is failing
@@ -293,12 +293,18 @@ type Streak struct {
 // IsFailing reports whether senders avoid the runner.
 func (s Streak) IsFailing() bool { return s.Files >= failingStreak }
 
+// IsPaused reports whether the runner gets no file at present, not even as a trial.
+func (s Streak) IsPaused() bool { return s.state() == spool.ConsumerFailing }
+
 // record updates the streak, and reports whether senders should learn of that at once.
 func (s *Streak) record(res Result) (isUrgent bool) {
 	if res.Outcome == Done {
 		isUrgent = s.IsFailing()
 		*s = Streak{}
 		return isUrgent
+	}
+	if res.isRejected {
+		return false
 	}
 	if res.Outcome == DeadLettered {
 		s.Reason = ""

@@ -36,6 +36,16 @@ func TestOnlyAFailedTrialLengthensThePause(t *testing.T) {
 	})
 }
 
+func TestInvalidFilesSayNothingAboutTheRunner(t *testing.T) {
+	var s Streak
+	for range 100 {
+		s.record(Result{Outcome: DeadLettered, arrived: time.Now(), began: time.Now(), isRejected: true})
+	}
+	if s != (Streak{}) {
+		t.Errorf("got %+v", s)
+	}
+}
+
 func TestRetriesCountOnlyIfTheyUseNoAttempt(t *testing.T) {
 	for isTempFailure, want := range map[bool]spool.ConsumerState{false: spool.ConsumerWorking, true: spool.ConsumerFailing} {
 		var s Streak
