@@ -43,7 +43,7 @@ func (s *server) newRequest(r *http.Request, rt Route) *Request {
 // ChangeLog returns the logger for a change that the request has made. It adds the caller's address.
 func (r *Request) ChangeLog() *slog.Logger { return r.cfg.Logger.With("peer", r.RemoteAddr) }
 
-// MarkRejectionLogged tells the server that the handler itself decides when to log its rejection of the request.
+// MarkRejectionLogged keeps the server from logging the request's rejection. The handler decides whether to log it.
 func (r *Request) MarkRejectionLogged() { r.isRejectionLogged = true }
 
 // ChangedIndex returns the index of the first table that includes the request's change, or 0.

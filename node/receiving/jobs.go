@@ -226,8 +226,8 @@ func (j *jobs) explain(ctx context.Context, all []spool.Job, ids []spool.Trackin
 }
 
 // mayReadErrors reports whether a sender gets what a command has printed. A member may read that in the admin API of
-// another member anyway. In a network without a key, so may everyone. Nobody can ask a worker of `work`, so that always
-// tells a member, and the worker of an earlier pool, which applies the same rule to its own sender.
+// another member anyway. In a network without a key, so may everyone. Nobody can ask a worker of `work`, so it always
+// sends the text to a member, and to the worker of an earlier pool, which applies the same rule to its own sender.
 func (j *jobs) mayReadErrors(from spool.Sender) bool {
 	mayUseAPI := from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable
 	if j.isOnMember && mayUseAPI {

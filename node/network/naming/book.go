@@ -187,8 +187,8 @@ func (b *Book) RecordedCollector(id string) string {
 	return cmp.Or(httpapi.CollectorName(listed.Cluster, b.nodes.get(listed.Node)), httpapi.CollectorName(former.Cluster, former.NodeName))
 }
 
-// Former returns the record of a collector that has left the table. A site returns only those of reservations. Otherwise
-// the result is the zero value.
+// Former returns the record of a collector that has left the table. A site has only the records of reservations.
+// Otherwise the result is the zero value.
 func (b *Book) Former(id fsm.CollectorID) FormerCollector {
 	former := b.FormerCollectors()[string(id)]
 	if b.roster.Load() == nil && !former.IsReservation {

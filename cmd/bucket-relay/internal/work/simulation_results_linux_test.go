@@ -62,8 +62,8 @@ func (l *librarian) add(sender *member) (stem string) {
 	return stem
 }
 
-// retryFailed repairs and retries the failed jobs of a sender, except those that are corrected. It returns the number of
-// all failed jobs. A job may also have used up its attempts in kills.
+// retryFailed repairs and retries the failed jobs of a sender, except the jobs of corrected files. It returns the number
+// of all failed jobs. A job may also have used up its attempts in kills.
 func (l *librarian) retryFailed(sender *member) int {
 	l.t.Helper()
 	failed, err := sender.admin.ListFailed(l.t.Context(), httpapi.DeadFilter{}, "", httpapi.MaxDeadPage)
