@@ -117,6 +117,24 @@ func TestRetryDoesNotImportAVersionThatWasJustCorrected(t *testing.T) {
 	})
 }
 
+func TestWaitShowsNoFailureOfAVersionThatWasJustCorrected(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newImportingPool(t, 1)
+		s := p.senders[0]
+		mustDrop(t, s.dir, "prices", "bad")
+		nodetest.Within(t, time.Hour, "the failure", func() (bool, string) {
+			time.Sleep(time.Second)
+			return s.Spools().Spools[0].Retained.Failed == 1, ""
+		})
+		p.workers[0].setJobTime(time.Minute)
+		mustDrop(t, s.dir, "prices", "good")
+		if first := s.awaitProcessed(nil).Processing.FirstFailure; first != nil {
+			t.Errorf("the wait has shown %+v", first)
+		}
+	})
+}
+
 func TestFailedJobOfADeletedOriginalStaysAndCountsBesideTheOthers(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

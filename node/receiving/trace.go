@@ -44,11 +44,11 @@ func (r *role) locate(ctx context.Context, open func(string) (disk.Dir, error), 
 	}
 	queue := outbox.QueueName(string(r.cfg.Cluster), string(r.cfg.ID))
 	front := r.frontFinder(ctx)
-	remedy := "if this persists, check the program that reads " + r.cfg.Spool
-	if r.cfg.KeepsFiles() {
-		remedy = ""
-	}
 	for name, e := range last {
+		remedy := "if this persists, check the program that reads " + r.cfg.Spool
+		if isFinalResult := e.Input != "" && r.cfg.ReplacesResults(); isFinalResult || r.cfg.KeepsFiles() {
+			remedy = ""
+		}
 		if trace.FileExists(open, r.cfg.Spool, name) {
 			search.Add(explainUnread(httpapi.Step{
 				Step:   httpapi.StepUnread,

@@ -334,7 +334,7 @@ const (
 	remedyReplace    = "move that file out of the inbox, or give the inbox the option replace to overwrite such files, then retry the job"
 	remedyOtherInput = "to keep both, make the command choose different names and retry the job; " +
 		"if this input is unwanted, name it in the option exclude and remove the failed job; " +
-		"if the other is, exclude it, delete its results and retry"
+		"if the other is, delete it and retry, or else exclude it, delete its results and retry"
 )
 
 func takenError(run spool.Run, name, cause, remedy string) error {

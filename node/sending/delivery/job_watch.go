@@ -26,6 +26,8 @@ const (
 	failureTimeout = 3 * time.Second
 	// recentFailure is how long before a wait a job may have failed, and still count as its first failure.
 	recentFailure = time.Minute
+	// correctionTime is how long a wait needs to find a corrected file, and to end the failure of its earlier version.
+	correctionTime = 3 * time.Second
 )
 
 // Watched is what one collector has reported about the unfinished jobs of an outbox.
@@ -185,6 +187,9 @@ type failureSearch struct {
 
 // run returns when it has found a failed attempt, or ctx ends.
 func (s *failureSearch) run(ctx context.Context) (found FailedAttempt) {
+	if s.uploader.cfg.IsCopied && !await.Sleep(ctx, correctionTime) {
+		return found
+	}
 	for round := 0; ; round++ {
 		found = s.amongUnfinished(ctx, round%failureRounds == 0)
 		if found.Name == "" {

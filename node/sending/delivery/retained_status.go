@@ -237,7 +237,7 @@ func (d diagnosis) full() spool.Condition {
 // sender, so they are the same for every collector.
 func FailedRemedy(fsm.CollectorID) message.Text {
 	id := message.Choice("ID")
-	return message.Format("run %s; %s processes a file again, and %s discards it",
+	return message.Format("run %s; %s processes a file again, and %s discards the job",
 		message.Run("dead ls").With("--workers"), message.Run("dead retry", id).With("--workers"),
 		message.Run("dead rm", id).With("--workers").With("--yes"))
 }

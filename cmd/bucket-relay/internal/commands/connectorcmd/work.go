@@ -36,6 +36,10 @@ killed at any time. Its jobs then run again elsewhere. On the sender,
 'bucket-relay dead ls --workers' lists the failed jobs. A member also gets their
 error texts, and a site gets them only with --send-errors.
 
+If you correct a file in a copied directory, its new results replace the old
+ones, and its failed job ends. If you delete or rename the file, its results
+and its failed job stay.
+
 After SIGTERM, SIGHUP or Ctrl-C, running jobs have --grace to finish. The worker
 sends their results, leaves the pool and removes its directory. A further SIGTERM
 or Ctrl-C ends these waits. If results are still unsent, the worker keeps its
