@@ -43,6 +43,7 @@ type process struct {
 	running    atomic.Int64
 	isStopping atomic.Bool
 	isKilled   atomic.Bool
+	wasCleaned atomic.Bool // a cleaner has removed its unread jobs
 }
 
 // fault is something that happens to a machine for some time.
@@ -186,6 +187,7 @@ func (m *machine) suffer(ctx context.Context, p *process, fault fault) {
 		await.Sleep(ctx, fault.lasts)
 	case losesItsJobs:
 		f.logf("%s %s", m.host, fault.kind)
+		p.wasCleaned.Store(true)
 		f.whileQuiet(func() { m.removeAll("*/jobs/job*") })
 	}
 }
