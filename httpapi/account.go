@@ -91,7 +91,7 @@ type WaitedDirectory struct {
 	Reason  string      `json:"reason,omitempty"` // explains the outcome if the status of the outbox does not
 	Account Account     `json:"account"`          // it includes the files that have appeared since the wait began
 	LeftOut []LeftOut   `json:"left_out,omitempty"`
-	// Lacking has the entries in LeftOut that the relay has left out by its own guess, each with a remedy. It is set
+	// Lacking has those of the entries in LeftOut that the relay has left out by its own guess, each with a remedy. It is set
 	// when the other files have arrived. It does not change the outcome, but the command wait fails for it.
 	Lacking []LeftOut `json:"lacking,omitempty"`
 	// Verification is set when the comparison of a copied directory has begun.
