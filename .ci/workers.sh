@@ -140,7 +140,7 @@ repeats_a_job_after_a_crash() {
   release_job cut
   has_result cut
   says n2 "echo [\$(sudo find $films_home -maxdepth 1 -name 'bucket-relay-work-*')]" "[$dir]"
-  succeeds n1 'sudo bucket-relay wait --processed --timeout 1m'
+  succeeds n1 'sudo bucket-relay wait --timeout 1m'
   says n1 'echo done/{long,cut}*' 'done/long.out done/cut.out'
 }
 

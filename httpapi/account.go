@@ -61,9 +61,10 @@ type Wait struct {
 	Verify bool `json:"verify,omitempty"`
 	// Repair implies Verify. It also sends the files that are missing or differ, and compares them again.
 	Repair bool `json:"repair,omitempty"`
-	// Processed also waits until each file is processed or has failed. A directory is then delivered only if none has failed
-	// or was discarded. It cannot be combined with Verify or Repair.
-	Processed bool `json:"processed,omitempty"`
+	// Processed says whether to wait until each file is processed or has failed. A directory is then delivered only if none
+	// has failed or was discarded. By default, that applies to each directory whose inboxes report outcomes, except with
+	// Verify or Repair. The value true requires such inboxes, and cannot be combined with Verify or Repair.
+	Processed *bool `json:"processed,omitempty"`
 }
 
 // WaitOutcome is the state of a wait.
@@ -78,7 +79,7 @@ const (
 
 // Waited is the state of a wait.
 type Waited struct {
-	Done        bool              `json:"done"` // all directories are delivered, or one has failed; with verify or processed, none is pending
+	Done        bool              `json:"done"` // all directories are delivered, or one has failed; with verify or outcomes, none is pending
 	Directories []WaitedDirectory `json:"directories"`
 }
 
@@ -91,12 +92,13 @@ type WaitedDirectory struct {
 	Reason  string      `json:"reason,omitempty"` // explains the outcome if the status of the outbox does not
 	Account Account     `json:"account"`          // it includes the files that have appeared since the wait began
 	LeftOut []LeftOut   `json:"left_out,omitempty"`
-	// Lacking has those of the entries in LeftOut that the relay has left out by its own guess, each with a remedy. It is set
-	// when the other files have arrived. It does not change the outcome, but the command wait fails for it.
+	// Lacking has those of the entries in LeftOut that the relay has left out by its own guess, or that were discarded, each
+	// with a remedy. It is set when the other files have arrived. It does not change the outcome, but the command wait fails
+	// for it.
 	Lacking []LeftOut `json:"lacking,omitempty"`
 	// Verification is set when the comparison of a copied directory has begun.
 	Verification *Verification `json:"verification,omitempty"`
-	// Processing is set for an open directory, if the request has asked for processed files.
+	// Processing is set for an open directory whose outcomes are awaited.
 	Processing *WaitedProcessing `json:"processing,omitempty"`
 	// Unasked has the inboxes that could not be asked whether they have lost files. They do not change the outcome.
 	Unasked []UnaskedInbox `json:"unasked,omitempty"`

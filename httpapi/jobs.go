@@ -37,8 +37,8 @@ func SiteJobs(a Account, r Retained) Jobs {
 
 // WaitedProcessing is what a wait for processed files adds to the state of a directory.
 type WaitedProcessing struct {
-	// Unsupported says why the directory learns no outcomes at all. It then fails, unless the request has named no
-	// directories and another directory learns outcomes.
+	// Unsupported says why the directory learns no outcomes at all. If the request has required outcomes, the directory then
+	// fails, unless the request has named no directories and another directory learns outcomes.
 	Unsupported string `json:"unsupported,omitempty"`
 	// Unreporting names up to 20 inboxes that report no outcomes. Their files count once they are delivered.
 	Unreporting []string  `json:"unreporting,omitempty"`

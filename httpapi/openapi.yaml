@@ -3517,13 +3517,13 @@ components:
         directories: { type: array, items: { type: string }, description: 'Has paths or names of outboxes and copied directories. The default is all of them.' }
         verify: { type: boolean, description: 'Also compares each copied directory with its inboxes. A difference, or an inbox that cannot respond, fails the directory. The request must not name an outbox.' }
         repair: { type: boolean, description: 'Implies `verify`. It also sends the files that are missing or differ, and compares them again.' }
-        processed: { type: boolean, description: 'Also waits until each file is processed or has failed. A directory is then delivered only if none has failed or was discarded. It cannot be combined with `verify` or `repair`.' }
+        processed: { type: boolean, description: 'Says whether to wait until each file is processed or has failed. A directory is then delivered only if none has failed or was discarded. By default, that applies to each directory whose inboxes report outcomes, except with `verify` or `repair`. The value true requires such inboxes, and cannot be combined with `verify` or `repair`.' }
     Waited:
       description: 'The state of a wait.'
       type: object
       required: [done, directories]
       properties:
-        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify or processed, none is pending' }
+        done: { type: boolean, description: 'all directories are delivered, or one has failed; with verify or outcomes, none is pending' }
         directories: { type: array, items: { $ref: '#/components/schemas/WaitedDirectory' } }
     WaitedDirectory:
       description: 'The state of one directory of a wait.'
@@ -3537,7 +3537,7 @@ components:
         reason: { type: string, description: 'explains the outcome if the status of the outbox does not' }
         account: { $ref: '#/components/schemas/Account' }
         left_out: { type: array, items: { $ref: '#/components/schemas/LeftOut' } }
-        lacking: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'Has those of the entries in `left_out` that the relay has left out by its own guess, each with a remedy. It is set when the other files have arrived. It does not change the outcome, but the command wait fails for it.' }
+        lacking: { type: array, items: { $ref: '#/components/schemas/LeftOut' }, description: 'Has those of the entries in `left_out` that the relay has left out by its own guess, or that were discarded, each with a remedy. It is set when the other files have arrived. It does not change the outcome, but the command wait fails for it.' }
         verification: { $ref: '#/components/schemas/Verification' }
         processing: { $ref: '#/components/schemas/WaitedProcessing' }
         unasked: { type: array, items: { $ref: '#/components/schemas/UnaskedInbox' }, description: 'Has the inboxes that could not be asked whether they have lost files. They do not change the outcome.' }
@@ -3545,7 +3545,7 @@ components:
       description: 'What a wait for processed files adds to the state of a directory.'
       type: object
       properties:
-        unsupported: { type: string, description: 'Says why the directory learns no outcomes at all. It then fails, unless the request has named no directories and another directory learns outcomes.' }
+        unsupported: { type: string, description: 'Says why the directory learns no outcomes at all. If the request has required outcomes, the directory then fails, unless the request has named no directories and another directory learns outcomes.' }
         unreporting: { type: array, items: { type: string }, description: 'Names up to 20 inboxes that report no outcomes. Their files count once they are delivered.' }
         held: { $ref: '#/components/schemas/HeldFile' }
         first_failure: { $ref: '#/components/schemas/FailedAttempt' }

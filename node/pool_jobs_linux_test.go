@@ -93,7 +93,7 @@ func TestWaitShowsTheFirstFailedAttemptAtOnce(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // the second attempt is due after 16 s
 			defer cancel()
 			var first httpapi.FailedAttempt
-			_, _ = p.senders[0].localClient().Wait(ctx, httpapi.Wait{Processed: true}, func(state httpapi.Waited) {
+			_, _ = p.senders[0].localClient().Wait(ctx, httpapi.Wait{Processed: new(true)}, func(state httpapi.Waited) {
 				if f := state.Directories[0].Processing.FirstFailure; f != nil {
 					first = *f
 					cancel()

@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,12 +13,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
-// awaitProcessed returns the last state of the only directory. progress may be nil.
+// awaitProcessed returns the last state of the only directory after a wait without options. progress may be nil.
 func (r *resident) awaitProcessed(progress func(httpapi.WaitedDirectory)) httpapi.WaitedDirectory {
+	r.world.t.Helper()
+	return r.waitWith(httpapi.Wait{}, progress)
+}
+
+func (r *resident) waitWith(req httpapi.Wait, progress func(httpapi.WaitedDirectory)) httpapi.WaitedDirectory {
 	r.world.t.Helper()
 	ctx, cancel := context.WithTimeout(r.world.t.Context(), 20*time.Minute)
 	defer cancel()
-	state, err := r.localClient().Wait(ctx, httpapi.Wait{Processed: true}, func(state httpapi.Waited) {
+	state, err := r.localClient().Wait(ctx, req, func(state httpapi.Waited) {
 		if progress != nil {
 			progress(state.Directories[0])
 		}
@@ -143,8 +150,61 @@ func TestWaitForOutcomesNeedsAnInboxThatReportsThem(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
 		p := newPool(t, 1, 0)
 		p.setOption("acknowledge: published")
-		if got := p.senders[0].awaitProcessed(nil); got.Outcome != httpapi.WaitFailed || !strings.Contains(got.Reason, "reports outcomes") {
+		p.submit(1)
+		if got := p.senders[0].awaitProcessed(nil); got.Outcome != httpapi.WaitDelivered || got.Processing != nil {
+			t.Errorf("by default, got %+v", got)
+		}
+		got := p.senders[0].waitWith(httpapi.Wait{Processed: new(true)}, nil)
+		if got.Outcome != httpapi.WaitFailed || !strings.Contains(got.Reason, "reports outcomes") {
 			t.Errorf("got %+v", got)
 		}
 	})
+}
+
+func TestWaitFailsBesideAJobThatHasFailedBeforeARestart(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		p := newCopyingPool(t, 0)
+		p.failJobs(1)
+		sender := p.senders[0]
+		if got := sender.waitWith(httpapi.Wait{Processed: new(false)}, nil); got.Outcome != httpapi.WaitDelivered {
+			t.Errorf("the wait for the delivery alone has returned %+v", got)
+		}
+		sender.stop()
+		sender.start()
+		if got := sender.awaitProcessed(nil); got.Outcome != httpapi.WaitFailed || got.Account.Jobs.Failed != 1 {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestCancelledFileIsLackingWhileItIsInTheDirectory(t *testing.T) {
+	t.Parallel()
+	for name, repair := range map[string]func(p *pool, file string){
+		"deleted":   func(p *pool, file string) { p.must(os.Remove(filepath.Join(p.senders[0].dir, "out", file))) },
+		"corrected": func(p *pool, file string) { mustDrop(p.t, p.senders[0].dir, file, "corrected") },
+		"resent": func(p *pool, file string) {
+			_, err := p.senders[0].operatorClient().Resend(p.t.Context(), httpapi.Resend{Since: time.Unix(1, 0), Match: file}, nil)
+			p.must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simnet.Test(t, func(t *testing.T) {
+				p := newCopyingPool(t, time.Minute)
+				sender := p.senders[0]
+				p.submit(2)
+				time.Sleep(20 * time.Second)
+				sender.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Running: 1, Waiting: 1})
+				got := sender.awaitProcessed(nil)
+				if len(got.Lacking) != 1 || got.Lacking[0].Entries != 1 || !strings.Contains(got.Lacking[0].Remedy, "--match "+got.Lacking[0].Sample) {
+					t.Fatalf("after the cancel, got %+v", got)
+				}
+				repair(p, got.Lacking[0].Sample)
+				if got := sender.awaitProcessed(nil); got.Outcome != httpapi.WaitDelivered || len(got.Lacking) > 0 {
+					t.Errorf("got %+v", got)
+				}
+			})
+		})
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -207,6 +208,37 @@ func TestVerifySendsFewBytesForEachFile(t *testing.T) {
 		perFile := (r.outbox().Targets[0].WireBytes - before) / files
 		if t.Logf("%d bytes for each file", perFile); perFile < 32 || perFile > limit {
 			t.Errorf("want a digest, and at most %d bytes", limit)
+		}
+	})
+}
+
+func TestVerifyEndsTheDiscardOfAFileThatNoInboxLacks(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		r := newAccountRig(t, "copy", "settle: 1s")
+		admin, closed := r.sender.adminClient(), r.inboxes[1]
+		r.write("early", 100)
+		inboxes := r.sender.verify(askVerify).Verification.Inboxes
+		queue := inboxes[slices.IndexFunc(inboxes, func(in httpapi.VerifiedInbox) bool { return in.Node == "c" })].Queue
+		closed.stop()
+		r.write("late", 100)
+		time.Sleep(time.Minute)
+		if done, err := admin.DropQueue(t.Context(), httpapi.QueueChange{Queue: queue}); err != nil || done.Files != 1 {
+			t.Fatalf("the drop has returned %+v, %v", done, err)
+		}
+		r.sender.verify(askVerify)
+		if got := r.sender.verify(httpapi.Wait{}); len(got.Lacking) != 1 {
+			t.Errorf("while the inbox may lack the file, got %+v", got)
+		}
+
+		_, id, _ := strings.Cut(queue, "@")
+		r.must(admin.DeleteCollector(t.Context(), "files", id))
+		time.Sleep(time.Minute)
+		r.sender.wantVerified(askVerify, "b 2/2 resent 0 []")
+		r.sender.stop()
+		r.sender.start()
+		if got := r.sender.verify(httpapi.Wait{}); len(got.Lacking) > 0 || got.Account.Delivered != 2 {
+			t.Errorf("got %+v", got)
 		}
 	})
 }

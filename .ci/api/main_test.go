@@ -52,8 +52,8 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 	}
 	promised := []promise{{
 		dir: "api", roots: []string{"New", "Client"}, constants: []string{"Status*"},
-		only:    map[string][]string{"Options": {"Kept"}},
-		removed: []string{"(*Client).Retired"},
+		only:   map[string][]string{"Options": {"Kept"}},
+		broken: []string{"(*Client).Retired"},
 	}}
 	for _, c := range []struct{ from, to, want string }{
 		{"New", "Open", "New: removed"},

@@ -214,9 +214,10 @@ func (d *drain) skipFailed() {
 
 // keepLeftOut returns the entries that the drain has not awaited. A temporary name stays listed after its rename.
 func (d *drain) keepLeftOut(now []httpapi.LeftOut) []httpapi.LeftOut {
-	// During the drain, a later version may end a conflict, and a recheck may find that an inbox accepts a tree.
+	// During the drain, a later version may end a conflict, a recheck may find that an inbox accepts a tree, and a
+	// verification may end a discard.
 	mayEnd := func(l httpapi.LeftOut) bool {
-		return l.Kind == string(copydir.CodeConflict) || l.Kind == string(copydir.Unaccepted.Code)
+		return slices.Contains([]intake.Code{copydir.CodeConflict, copydir.Unaccepted.Code, copydir.CodeDiscarded}, intake.Code(l.Kind))
 	}
 	d.leftOut = slices.DeleteFunc(d.leftOut, mayEnd)
 	for _, l := range now {
@@ -225,11 +226,6 @@ func (d *drain) keepLeftOut(now []httpapi.LeftOut) []httpapi.LeftOut {
 		}
 	}
 	return d.leftOut
-}
-
-// forgetDiscarded is called after a repair, which may have sent the discarded files. The next status lists the rest.
-func (d *drain) forgetDiscarded() {
-	d.leftOut = slices.DeleteFunc(d.leftOut, func(l httpapi.LeftOut) bool { return l.Kind == string(copydir.CodeDiscarded) })
 }
 
 func (d *drain) close() {

@@ -13,12 +13,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
-	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool/await"
-	"github.com/bucket-relay/bucket-relay/spool/copydir"
 	"github.com/bucket-relay/bucket-relay/spool/message"
-	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 // waitHeartbeat is the longest time between two states of a wait, so that the client can notice a node that hangs.
@@ -38,19 +34,19 @@ func (o *Outboxes) serveWait(w http.ResponseWriter, r *admin.Request) error {
 		return err
 	}
 	wait := o.newWaiter(r, spools)
-	if req.Processed {
-		if req.Verify || req.Repair {
-			return httpapi.Problemf(httpapi.ErrInvalid, "processed cannot be combined with verify or repair, because a consumer removes the files")
-		}
-		wait.outcomes = newOutcomeWait(req)
-		defer wait.outcomes.close()
-	}
-	if req.Verify || req.Repair {
+	requiresOutcomes := req.Processed != nil && *req.Processed
+	switch verifies := req.Verify || req.Repair; {
+	case verifies && requiresOutcomes:
+		return httpapi.Problemf(httpapi.ErrInvalid, "processed cannot be combined with verify or repair, because a consumer removes the files")
+	case verifies:
 		if err := o.checkVerifiable(req, spools); err != nil {
 			return err
 		}
 		wait.verifier = o.newVerifier(r, req.Repair)
 		defer wait.verifier.close()
+	case requiresOutcomes, req.Processed == nil:
+		wait.outcomes = newOutcomeWait(requiresOutcomes, len(req.Directories) > 0)
+		defer wait.outcomes.close()
 	}
 	defer wait.close()
 	w.Header().Set("Content-Type", "application/x-ndjson")
@@ -124,7 +120,7 @@ type waiter struct {
 	retries  map[*role]func() bool // the running calls of delivery.Uploader.RetryUnwritable
 	render   func(message.Text) string
 	verifier *verifier    // nil in a plain wait
-	outcomes *outcomeWait // nil unless the files must be processed
+	outcomes *outcomeWait // nil if only the delivery counts
 }
 
 func (o *Outboxes) newWaiter(r *admin.Request, spools []string) *waiter {
@@ -164,7 +160,7 @@ func (w *waiter) poll() httpapi.Waited {
 		w.outcomes.judge(state.Directories)
 	}
 	state.Done = state.Outcome() != httpapi.WaitPending
-	if w.verifier != nil || w.outcomes != nil { // a failure must not end the work on another directory
+	if w.verifier != nil || (w.outcomes != nil && w.outcomes.isActive()) { // a failure must not end the work on another directory
 		state.Done = !slices.ContainsFunc(state.Directories, func(d httpapi.WaitedDirectory) bool { return d.Outcome == httpapi.WaitPending })
 	}
 	return state
@@ -265,158 +261,4 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 		out.Outcome = httpapi.WaitDelivered
 	}
 	return s
-}
-
-const (
-	reasonNoOutcomes = "none of its inboxes reports outcomes; give them the option processed or worker"
-	reasonMaxAge     = "an outbox with max_age learns no outcomes"
-	// maxUnreporting limits the inboxes that a state names.
-	maxUnreporting = 20
-	// heldUpTime is how long isHeldUp must hold. It exceeds the pauses after which a copier checks its waiting files again.
-	heldUpTime = 15 * time.Second
-)
-
-// outcomeWait extends a wait until the files are processed.
-type outcomeWait struct {
-	// isNamed says that the request has named the directories, so each needs an inbox that reports outcomes.
-	isNamed   bool
-	followers map[*role]*delivery.Follower
-	movedAt   map[*role]time.Time // when isHeldUp was last false
-}
-
-func newOutcomeWait(req httpapi.Wait) *outcomeWait {
-	return &outcomeWait{isNamed: len(req.Directories) > 0, followers: map[*role]*delivery.Follower{}, movedAt: map[*role]time.Time{}}
-}
-
-func (ow *outcomeWait) close() {
-	for _, f := range ow.followers {
-		f.Close()
-	}
-}
-
-// describe is [waiter.describeOpen] with the outcomes. It checks them first, so that the later status shows each file that
-// has become a dead letter or was dropped.
-func (ow *outcomeWait) describe(w *waiter, v view, out *httpapi.WaitedDirectory) {
-	r := v.role
-	if ow.followers[r] == nil {
-		ow.followers[r] = r.uploader.Follow()
-		ow.movedAt[r] = time.Now()
-	}
-	follower, d := ow.followers[r], w.drains[r]
-	hasEnded, hasFailures := hasEnded(follower, d)
-	s := w.describeOpen(v, out)
-	hasEnded = hasEnded && d == w.drains[r]
-	state := follower.State()
-	out.Processing = waitedProcessing(state, w.render)
-
-	isDelivered := out.Outcome == httpapi.WaitDelivered
-	if out.Outcome == httpapi.WaitFailed { // an entry that cannot be sent has ended
-		w.drains[r].skipFailed()
-	}
-	if !isHeldUp(s) {
-		ow.movedAt[r] = time.Now()
-	}
-	switch {
-	case isDelivered && w.drains[r].hasSkipped: // the skipped entries were repaired, so they are jobs again
-		w.restartDrain(r)
-		out.Outcome = httpapi.WaitPending
-	case state.Reporting == delivery.ReportingNone:
-		out.Processing.Unsupported = reasonNoOutcomes
-		if r.cfg.MaxAge > 0 {
-			out.Processing.Unsupported = reasonMaxAge
-		}
-	case hasFailures && r.outbox.Ordered() && !hasEnded:
-		out.Outcome = httpapi.WaitFailed
-		out.Reason = "a file has failed, and the outbox is ordered, so later files may wait behind it"
-	case out.Outcome == httpapi.WaitFailed && isHalted(s):
-	case out.Outcome == httpapi.WaitFailed && time.Since(ow.movedAt[r]) >= heldUpTime:
-	case !hasEnded:
-		out.Outcome = httpapi.WaitPending
-		out.Reason = ""
-	case isDelivered && hasFailures:
-		out.Outcome = httpapi.WaitFailed
-		out.Reason = "files have failed at their consumers"
-	case isDelivered && state.Discarded > 0:
-		out.Outcome = httpapi.WaitFailed
-		out.Reason = fmt.Sprintf("files were discarded at their consumers (%d)", state.Discarded)
-	case isDelivered && state.Reporting == delivery.ReportingUnknown:
-		out.Outcome = httpapi.WaitPending
-		out.Reason = "its inboxes have not said yet whether they report outcomes"
-	}
-}
-
-// judge fails the directories whose inboxes report no outcomes, unless the wait only includes them by default and another
-// directory has outcomes. They then count once they are delivered.
-func (ow *outcomeWait) judge(dirs []httpapi.WaitedDirectory) {
-	isUnsupported := func(d httpapi.WaitedDirectory) bool { return d.Processing != nil && d.Processing.Unsupported != "" }
-	hasOthers := slices.ContainsFunc(dirs, func(d httpapi.WaitedDirectory) bool { return !isUnsupported(d) })
-	for i, d := range dirs {
-		if isUnsupported(d) && (ow.isNamed || !hasOthers) {
-			dirs[i].Outcome = httpapi.WaitFailed
-			dirs[i].Reason = d.Processing.Unsupported
-		}
-	}
-}
-
-// hasEnded is [delivery.Follower.HasEnded] for the barriers of a drain, which may be nil.
-func hasEnded(follower *delivery.Follower, d *drain) (hasEnded, hasFailures bool) {
-	if d == nil {
-		return false, false
-	}
-	barriers := []*outbox.Barrier{d.queued}
-	if d.copied != nil {
-		barriers = append(barriers, d.copied.State().Barrier)
-	}
-	hasEnded = true
-	for _, b := range barriers {
-		if b == nil {
-			return false, hasFailures
-		}
-		ended, failures := follower.HasEnded(b)
-		hasEnded = hasEnded && ended
-		hasFailures = hasFailures || failures
-	}
-	return hasEnded, hasFailures
-}
-
-// isHalted reports whether the files that are to go wait for an operator, so that a failed wait cannot end otherwise.
-func isHalted(s Status) bool {
-	return countBlocked(s.Queues) > 0 || (s.Copy != nil && s.Copy.IsEmpty)
-}
-
-// isHeldUp reports whether files have failed, no job is in progress, and any other file waits behind the failed ones: in an
-// ordered outbox, as a marker, or for a buffer that is full of dead letters.
-func isHeldUp(s Status) bool {
-	hasJobs := s.Stats.Claimed > 0 || s.Retained.Files > s.Retained.Failed
-	if hasJobs || s.Account.Failed+s.Stats.Dead == 0 {
-		return false
-	}
-	entries := s.Stats.Stats
-	if c := s.Copy; c != nil {
-		isFull := c.Hold == copydir.HeldByBuffer || c.Hold == copydir.HeldByDisk
-		if c.Backlog.Files > 0 && !isFull {
-			return false
-		}
-		entries = c.Stats
-	}
-	var unclaimed Account
-	unclaimed.addEntries(entries)
-	return unclaimed.ToGo <= entries.Waiting[intake.Behind].N
-}
-
-func waitedProcessing(state delivery.Following, render func(message.Text) string) *httpapi.WaitedProcessing {
-	p := &httpapi.WaitedProcessing{}
-	slices.SortFunc(state.Unreporting, func(a, b message.Text) int { return cmp.Compare(a.String(), b.String()) })
-	for _, name := range state.Unreporting[:min(len(state.Unreporting), maxUnreporting)] {
-		p.Unreporting = append(p.Unreporting, render(name))
-	}
-	if held := state.Held; held.Name != "" {
-		p.Held = &httpapi.HeldFile{Name: held.Name, Inbox: render(held.Collector), HeldS: held.Age.Seconds(), Remedy: render(held.Remedy)}
-	}
-	if f := state.FirstFailure; f.Name != "" {
-		reason := httpapi.DeadFile{Reason: f.Cause, Output: f.Output}.WithoutOutput().Reason
-		reason = cmp.Or(reason, f.Code+"; to see the error text, start `each` or `work` there with --send-errors")
-		p.FirstFailure = &httpapi.FailedAttempt{Name: f.Name, Inbox: render(f.Collector), Attempt: f.Attempts, Reason: reason, Output: f.Output}
-	}
-	return p
 }

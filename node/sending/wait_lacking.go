@@ -27,12 +27,22 @@ func (w *waiter) lacking(r *role, guessed map[intake.Reason]intake.Count, leftOu
 		})
 	}
 	for _, l := range leftOut {
-		if l.Kind == string(copydir.Unaccepted.Code) {
+		switch intake.Code(l.Kind) {
+		case copydir.Unaccepted.Code:
+			all = append(all, l)
+		case copydir.CodeDiscarded:
+			l.Remedy = w.render(discardRemedy(r.name, l))
 			all = append(all, l)
 		}
 	}
 	slices.SortFunc(all, func(a, b httpapi.LeftOut) int { return cmp.Compare(a.Reason, b.Reason) })
 	return all
+}
+
+func discardRemedy(outbox string, l httpapi.LeftOut) message.Text {
+	pattern := message.Word(patternSyntax.ReplaceAllString(l.Sample, "?"))
+	resend := message.Run("resend").With("--outbox", message.Word(outbox)).With("--all").With("--match", pattern)
+	return message.Format("it was cancelled or discarded; to send it, run %s; otherwise move it out of the directory", resend)
 }
 
 // guessRemedies names the options for the entries that are left out by a guess.

@@ -63,9 +63,6 @@ func (vf *verifier) close() {
 func (w *waiter) describeVerified(v view, out *httpapi.WaitedDirectory) {
 	running := w.verifier.of(v.role)
 	hasEnded := running.hasEnded.Load() // first, so that the status includes the repairs
-	if hasEnded && w.verifier.repairs {
-		w.drains[v.role].forgetDiscarded()
-	}
 	w.describeOpen(v, out)
 	running.setWaited(*out)
 	isDue := out.Outcome != httpapi.WaitPending || w.rechecks[v.role].isOverdue()

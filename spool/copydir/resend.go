@@ -42,7 +42,7 @@ func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name str
 		isOmitted := func(target string) bool { return !slices.Contains(targets, target) }
 		isComplete := req.completes != nil && req.completes(e.Name)
 		if r.IsDiscarded() && (isComplete || !slices.ContainsFunc(s.resendTargets("", e, r), isOmitted)) { // any of them may lack the file
-			s.ledger.ResendDiscarded(r.Key)
+			s.ledger.EndDiscard(r.Key)
 		}
 		s.ledger.ResendSkipped(r.Key)
 		return s.ledger.CommitIfLarge()

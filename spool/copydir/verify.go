@@ -78,9 +78,10 @@ type Verification struct {
 	mu       sync.Mutex // guards the remaining fields during a round
 	byTarget map[string]*Verified
 	// unnoticed has the resent files that a program has changed under an unreliable stamp. A repair sends their next versions.
-	unnoticed map[ledger.Sum]bool
-	compared  map[uint64]bool              // the versions from firstHead on that a round has covered
-	postponed map[ledger.Sum]postponedFile // nil before the first round; an entry is smaller than a record
+	unnoticed   map[ledger.Sum]bool
+	compared    map[uint64]bool              // the versions from firstHead on that a round has covered
+	undiscarded map[ledger.Sum]uint64        // the discarded versions that all their targets have
+	postponed   map[ledger.Sum]postponedFile // nil before the first round; an entry is smaller than a record
 }
 
 // postponedFile has the targets that may get a file before it is compared again.
@@ -96,13 +97,14 @@ type postponedFile struct {
 // NewVerification starts nothing. If repairs is set, Compare selects files for Repair. The caller must close the result.
 func (c *Copier) NewVerification(ask AskFunc, repairs bool) *Verification {
 	return &Verification{
-		copier:    c,
-		ask:       ask,
-		repairs:   repairs,
-		unwatch:   c.modes.watch(),
-		began:     c.currentView().head,
-		byTarget:  map[string]*Verified{},
-		unnoticed: map[ledger.Sum]bool{},
+		copier:      c,
+		ask:         ask,
+		repairs:     repairs,
+		unwatch:     c.modes.watch(),
+		began:       c.currentView().head,
+		byTarget:    map[string]*Verified{},
+		unnoticed:   map[ledger.Sum]bool{},
+		undiscarded: map[ledger.Sum]uint64{},
 	}
 }
 
@@ -118,7 +120,40 @@ func (v *Verification) Compare(ctx context.Context) (hasPostponed bool, _ error)
 
 // Finish is like Compare, but gives each file its result. A new version that has not arrived counts as changing, so the
 // caller must know from a checkpoint whether the versions from before NewVerification were delivered.
-func (v *Verification) Finish(ctx context.Context) error { return v.compareAll(ctx, true) }
+func (v *Verification) Finish(ctx context.Context) error {
+	return cmp.Or(v.compareAll(ctx, true), v.endDiscards(ctx))
+}
+
+// noteUndiscarded notes a discarded file that no target lacks. That happens if its inbox has left the network.
+func (v *Verification) noteUndiscarded(f *comparedFile) {
+	isLacking := func(target string) bool { return f.matchAt(target) != spool.MatchSame }
+	isProven := f.hasAllTargets && len(f.targets) > 0 && f.hasRecordedContent() && !slices.ContainsFunc(f.targets, isLacking)
+	if f.record.IsDiscarded() && isProven {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.undiscarded[f.record.Key] = f.record.Version
+	}
+}
+
+// endDiscards lets the noted files count as delivered.
+func (v *Verification) endDiscards(ctx context.Context) error {
+	if len(v.undiscarded) == 0 {
+		return nil
+	}
+	c := v.copier
+	return c.call(ctx, func() error {
+		for key, version := range v.undiscarded {
+			if c.ledger.Records().Get(key).Version == version {
+				c.ledger.EndDiscard(key)
+			}
+		}
+		err := c.ledger.Commit()
+		if err != nil {
+			c.reset(err)
+		}
+		return err
+	})
+}
 
 // CountUncompared counts the present versions that no round has covered, because they have appeared behind its walk.
 func (v *Verification) CountUncompared(ctx context.Context) (files int, _ error) {

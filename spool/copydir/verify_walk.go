@@ -67,6 +67,7 @@ func (v *Verification) compareAll(ctx context.Context, isLast bool) error {
 			}
 			for _, f := range files {
 				v.endLosses(f)
+				v.noteUndiscarded(f)
 				v.markCompared(f)
 				if isLast {
 					v.record(f)

@@ -42,7 +42,7 @@ func (f *farm) wantResult(name, content string) {
 // checkNameConflict lets two inputs make the result film.out. It needs a worker that runs copyJob.
 func checkNameConflict(f *farm) {
 	f.submit("film.nfo")
-	f.mustRun("wait", "--processed")
+	f.mustRun("wait")
 	f.submit("film.mkv")
 	f.wantFailedBatch("result-name-taken", `"film.out" of "film.mkv"`, `a result of "film.nfo"`, "remove the failed job")
 	f.wantResult("film.out", "film.nfo")
@@ -51,7 +51,7 @@ func checkNameConflict(f *farm) {
 		f.t.Fatal(err)
 	}
 	f.mustRun("dead", "retry", "--workers", "--all")
-	f.mustRun("wait", "--processed")
+	f.mustRun("wait")
 	f.wantResult("film.out", "film.mkv")
 	f.wantOnlyResults("film.out")
 }
@@ -93,7 +93,7 @@ func TestResendFromAnArchiveReplacesTheResultsOfAChain(t *testing.T) {
 		f.writeFile(filepath.Join(f.dir, "parts"), parts)
 		f.writeFile(filepath.Join(f.dir, "suffix"), suffix)
 		begin()
-		f.mustRun("wait", "--processed")
+		f.mustRun("wait")
 	}
 	convert("1 2", " draft", func() { f.submit("talk.mov") })
 	f.wantOnlyResults("talk-1.txt", "talk-2.txt")
@@ -115,12 +115,12 @@ func TestResendReplacesResultsAfterAPoolWasAddedInFront(t *testing.T) {
 	f.startPool("work", "done", `cp "$1" "$2.txt"`)
 	f.startPool("front", "work", `echo checked > "$2.mov"`)
 	f.submit("talk.mov")
-	f.mustRun("wait", "--processed")
+	f.mustRun("wait")
 	f.hub.stop()
 	f.jobs.nexthop = "[ { match: '', cluster: front } ]"
 	f.hub.startReady()
 	f.wantOutput("resend --all --yes", "1 file queued")
-	f.mustRun("wait", "--processed")
+	f.mustRun("wait")
 	f.wantOnlyResults("talk.txt")
 	f.wantResult("talk.txt", "checked\n")
 }
@@ -130,9 +130,9 @@ func TestWaitReportsARenamedResult(t *testing.T) {
 	f := newFarm(t)
 	f.startWorker(copyJob...)
 	f.submit("film.nfo")
-	f.mustRun("wait", "--processed")
+	f.mustRun("wait")
 	f.submit("film.mkv")
-	f.wantOutput("wait --processed", "done on hub has renamed 1 result", "film~2.out, a result of film.mkv")
+	f.wantOutput("wait", "done on hub has renamed 1 result", "film~2.out, a result of film.mkv")
 	f.wantOutput("trace film.mkv", "as film~2.out")
 }
 
@@ -179,7 +179,7 @@ func TestResultsThatRulesDivideDoNotWaitForEachOther(t *testing.T) {
 	startProcess(t, filepath.Join(f.dir, "each.log"), relayBinary(t), nil,
 		"each", jobs.dir, "--results", out.dir, "--", "sh", "-c", `cp "$1" "$2.flac"; : > "$2.log"`, "sh", "{}", "{result}")
 	f.submit("song")
-	f.mustRun("wait", "--processed")
+	f.mustRun("wait")
 	f.wantOnlyResults("song.flac")
 }
 

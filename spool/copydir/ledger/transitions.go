@@ -148,8 +148,8 @@ func (l *Ledger) Cancel(e Entry, provisional Sum) Record {
 	})
 }
 
-// ResendDiscarded undoes Discard. The caller must first call Repeat for every target that may lack the version.
-func (l *Ledger) ResendDiscarded(key Sum) {
+// EndDiscard undoes Discard. The caller must first call Repeat for any target that may lack the version.
+func (l *Ledger) EndDiscard(key Sum) {
 	l.change(key, func(r *Record) { r.flags &^= flagDiscarded })
 }
 

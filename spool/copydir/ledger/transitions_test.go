@@ -65,7 +65,7 @@ func (r *rig) transitions() map[string]func(Sum) {
 	return map[string]func(Sum){
 		"List": s.List, "Recognize": s.Recognize, "Examine": s.Examine, "Postpone": s.Postpone,
 		"LeaveOut": s.LeaveOut, "Unmount": s.Unmount, "Unlist": s.Unlist,
-		"Discard": r.Discard, "ResendDiscarded": r.ResendDiscarded, "ResendSkipped": r.ResendSkipped,
+		"Discard": r.Discard, "EndDiscard": r.EndDiscard, "ResendSkipped": r.ResendSkipped,
 		"Vanish": r.Vanish, "Miss": r.Miss, "Excuse": r.Excuse, "Reappear": r.Reappear,
 		"EndDamage": r.EndDamage, "Withdraw": r.Withdraw, "Forget": r.Forget,
 
@@ -166,7 +166,7 @@ func TestTransitions(t *testing.T) {
 		{Copied, "EnsureRecord Backdate", Copied, "read"},
 
 		{Discarded, "Repeat FinishEntry", Discarded, "discarded read"},
-		{Discarded, "Repeat ResendDiscarded", Unqueued, "due read"},
+		{Discarded, "Repeat EndDiscard", Unqueued, "due read"},
 		{Discarded, "Unlist Vanish Examine Confirm", Discarded, "discarded read"},
 		{Discarded, "Offer", Discarded, "discarded read unaccepted"},
 		{Discarded, "AddVersion", Unqueued, "due"},

@@ -301,7 +301,7 @@ func (f *farm) awaitOutcomes(limit time.Duration) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), limit)
 	defer cancel()
-	waited, err := f.hub.admin.Wait(ctx, httpapi.Wait{Processed: true}, func(httpapi.Waited) {})
+	waited, err := f.hub.admin.Wait(ctx, httpapi.Wait{Processed: new(true)}, func(httpapi.Waited) {})
 	f.logf("the wait has returned: %s", waited.Outcome())
 	if err != nil {
 		f.errorf("the wait has returned %+v, %v", waited, err)

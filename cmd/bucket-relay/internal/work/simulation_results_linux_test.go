@@ -101,7 +101,7 @@ func (l *librarian) isConverted(sender *member) bool {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), time.Hour)
 	defer cancel()
-	waited, err := sender.admin.Wait(ctx, httpapi.Wait{Processed: true}, func(httpapi.Waited) {})
+	waited, err := sender.admin.Wait(ctx, httpapi.Wait{Processed: new(true)}, func(httpapi.Waited) {})
 	l.logf("the wait on %s has returned: %s", sender.host, waited.Outcome())
 	l.must(err)
 	return waited.Outcome() == httpapi.WaitDelivered

@@ -32,9 +32,9 @@ empty directory, which is deleted afterwards, so use absolute paths.
 
 The sender keeps each file until its results have arrived, so a worker may be
 killed at any time. Its jobs then run again elsewhere. On the sender,
-'bucket-relay wait --processed' waits for a batch, and
-'bucket-relay dead ls --workers' lists the failed jobs. A member also gets their
-error texts, and a site gets them only with --send-errors.
+'bucket-relay wait' waits for a batch, and 'bucket-relay dead ls --workers'
+lists the failed jobs. A member also gets their error texts, and a site gets
+them only with --send-errors.
 
 If you correct a file in a copied directory, its new results replace the old
 ones, and its failed job ends. If you delete or rename the file, its results

@@ -31,7 +31,7 @@ var (
 func NewWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait [DIRECTORY...]",
-		Short: "Wait until the files of a directory have arrived",
+		Short: "Wait until the files of a directory have arrived, and their jobs are done",
 		Long: `Scan outboxes or copied directories now, and wait until their files are
 delivered. Delivered means that every inbox has confirmed the file. Files that
 appear after the scan are not awaited. Without a directory, the command covers
@@ -50,6 +50,7 @@ The command fails if the relay has left out an entry by its own guess, such as a
 hidden file, a link or gearbox.part. It then names the option that sends the
 entry, and the pattern that excludes it. Entries that your patterns leave out,
 system files and drafts that are still being written fail only with --strict.
+A cancelled or discarded file fails while it is in a copied directory.
 
 ` + processedHelp + `
 
@@ -76,7 +77,7 @@ unreachable inbox, a pause and a closed send window only prolong the wait. With
 also gives 1.`,
 		Example: `  sudo bucket-relay wait
   sudo bucket-relay wait /srv/A --timeout 2h && echo arrived
-  sudo bucket-relay wait /srv/jobs --processed
+  sudo bucket-relay wait /srv/jobs --processed=false
   sudo bucket-relay wait /srv/A --strict --json
   sudo bucket-relay wait /srv/exports --verify --strict
   sudo bucket-relay wait /srv/exports --repair --timeout 6h`,
@@ -86,27 +87,31 @@ also gives 1.`,
 	strict := cmd.Flags().Bool("strict", false, "fail if any entry is left out, even by your own patterns")
 	verify := cmd.Flags().Bool("verify", false, "also compare each copied directory with its inboxes")
 	repair := cmd.Flags().Bool("repair", false, "like --verify, and send what is missing or differs")
-	processed := cmd.Flags().Bool("processed", false, "also wait until the consumers have finished the files, and list the failures")
+	processed := cmd.Flags().Bool("processed", true, "wait until the consumers have finished the files, where the inboxes report that")
 	cli.NoCompletion(cmd, "timeout")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if *timeout < 0 {
 			return cli.Usage(errors.New("--timeout must not be negative"))
 		}
-		if *processed && (*verify || *repair) {
+		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}, earlier: map[string]httpapi.Account{}}
+		w.asked = httpapi.Wait{Verify: *verify || *repair, Repair: *repair}
+		if cmd.Flags().Changed("processed") {
+			w.asked.Processed = processed
+			w.awaitsJobs = *processed
+		}
+		if w.awaitsJobs && w.asked.Verify {
 			return cli.Usage(errors.New("--processed cannot be combined with --verify or --repair"))
 		}
-		w := &waiting{Call: c, line: console.NewLine(c.Stderr), shown: map[string]bool{}, earlier: map[string]httpapi.Account{}}
-		w.asked = httpapi.Wait{Verify: *verify || *repair, Repair: *repair, Processed: *processed}
 		state, err := w.run(ctx, *timeout, *strict)
 		result := waitResult{OK: err == nil, Directories: append([]httpapi.WaitedDirectory{}, state.Directories...)}
 		if err != nil {
 			result.Error = cli.Explain(err)
 			w.showProblems(ctx, state)
 		}
-		if err != nil && *processed && ctx.Err() == nil {
+		if err != nil && w.awaitsJobs && ctx.Err() == nil {
 			result.Failed, result.Failures = w.listFailures(ctx, state)
 		}
-		if *processed && w.states > 0 && ctx.Err() == nil {
+		if w.awaitsJobs && w.states > 0 && ctx.Err() == nil {
 			result.Renamed = w.listRenamed(ctx)
 		}
 		return cmp.Or(cli.Show(c, result, nil, w.print), err)
@@ -118,21 +123,22 @@ type waitResult struct {
 	OK          bool                      `json:"ok"`
 	Error       string                    `json:"error,omitempty"`
 	Directories []httpapi.WaitedDirectory `json:"directories"`
-	// Failed has the first files that have failed at their consumers, and Failures counts all. Only --processed sets them.
+	// Failed has the first files that have failed at their consumers, and Failures counts all.
 	Failed   []httpapi.DeadFile `json:"failed,omitempty"`
 	Failures int                `json:"failures,omitempty"`
-	// Renamed has the inboxes that have renamed results. Only --processed sets it.
+	// Renamed has the inboxes that have renamed results.
 	Renamed []renamedAt `json:"renamed,omitempty"`
 }
 
 // waiting is one run of wait.
 type waiting struct {
 	*cli.Call
-	asked    httpapi.Wait // without the directories
-	line     *console.Line
-	states   int             // received so far
-	shown    map[string]bool // the problems that have been printed
-	remedies view.Remedies
+	asked      httpapi.Wait // without the directories
+	awaitsJobs bool         // the node awaits the outcomes of some directory
+	line       *console.Line
+	states     int             // received so far
+	shown      map[string]bool // the problems that have been printed
+	remedies   view.Remedies
 	// earlier has the first account of each outbox, by path. The bar omits the files that were delivered by then.
 	earlier map[string]httpapi.Account
 }
@@ -158,15 +164,17 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (httpapi.Wa
 	defer silence.Stop()
 	state, err := w.request(ctx, func(state httpapi.Waited) {
 		silence.Reset(maxSilence)
+		w.noteJobs(state)
 		w.showProgress(ctx, state)
 	})
+	w.noteJobs(state)
 	switch {
 	case err == nil:
 		return state, nil
 	case errors.Is(context.Cause(ctx), errTimeout) && slices.ContainsFunc(state.Directories, isComparing):
 		return state, errors.New("the timeout has passed before all files were compared")
-	case errors.Is(context.Cause(ctx), errTimeout) && w.asked.Processed:
-		return state, errors.New("the timeout has passed before all files were processed; the jobs continue")
+	case errors.Is(context.Cause(ctx), errTimeout) && w.awaitsJobs:
+		return state, errors.New("the timeout has passed before all files were processed; the jobs continue, and --processed=false awaits only their delivery")
 	case ctx.Err() != nil:
 		return state, context.Cause(ctx)
 	case w.states > 0:
@@ -242,7 +250,7 @@ func (w *waiting) showProgress(ctx context.Context, state httpapi.Waited) {
 	if w.states%5 == 0 && sum.BytesPerS == 0 {
 		w.showProblems(ctx, state)
 	}
-	if w.asked.Processed {
+	if w.awaitsJobs {
 		w.showJobs(state)
 		return
 	}
@@ -327,6 +335,9 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 		if isStrict && slices.ContainsFunc(d.LeftOut, isMissing) {
 			return fmt.Errorf("%s has entries that are left out, which --strict does not allow", d.Path)
 		}
+		if i := slices.IndexFunc(d.Lacking, isDiscarded); i >= 0 {
+			return fmt.Errorf("%s is not complete: files such as %s were cancelled or discarded; resend or remove them", d.Path, d.Lacking[i].Sample)
+		}
 		if len(d.Lacking) > 0 {
 			return fmt.Errorf("%s is not complete: the relay has left out entries such as %s; send or exclude them", d.Path, d.Lacking[0].Sample)
 		}
@@ -336,6 +347,8 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 	}
 	return nil
 }
+
+func isDiscarded(l httpapi.LeftOut) bool { return l.Kind == "discarded" }
 
 func (w *waiting) print(out io.Writer, result waitResult) {
 	var remedies view.Remedies
@@ -347,7 +360,7 @@ func (w *waiting) print(out io.Writer, result waitResult) {
 			printVerified(out, d, w.asked.Repair)
 		} else {
 			fmt.Fprintf(out, "%s: %s\n", console.Printable(d.Path), view.Progress(a, d.Copied))
-			if w.asked.Processed && a.Jobs.Files() > 0 {
+			if w.awaitsJobs && a.Jobs.Files() > 0 {
 				fmt.Fprintf(out, "  jobs: %s\n", view.Jobs(a.Jobs))
 			}
 			if w.asked.Verify {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
@@ -11,17 +12,22 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-const processedHelp = `With --processed, wait until each file is processed or has failed, and list the
-failures. The exit code is 0 only if none has failed or is discarded meanwhile.
-An entry that cannot be sent has failed. The first failed attempt is shown at
-once, although its job may still succeed.
-The inboxes need the option 'worker' or 'processed'. A file of 'each --out' is
-processed when its result has arrived at the next stage, so in a chain the
-command waits for the last stage. It names a file whose result is held there,
-and keeps waiting.`
+const processedHelp = `A pool of workers reports outcomes, and so does an inbox with the option
+'processed'. The command then waits until each file is processed or has failed,
+and lists the failures. The first failed attempt is shown at once, although its
+job may still succeed. A file of 'work' or 'each --out' is processed when its
+result has arrived at the next stage, so in a chain the command waits for the
+last stage. It names a file whose result is held there, and keeps waiting.
+--processed=false awaits only the delivery. If you give --processed yourself,
+the command also fails if no inbox reports outcomes.`
 
 // maxFailuresShown limits the failed files in the text of a wait. With --json, the limit is one page of the API.
 const maxFailuresShown = 20
+
+func (w *waiting) noteJobs(state httpapi.Waited) {
+	hasOutcomes := func(d httpapi.WaitedDirectory) bool { return d.Processing != nil }
+	w.awaitsJobs = w.awaitsJobs || slices.ContainsFunc(state.Directories, hasOutcomes)
+}
 
 // showJobs shows the progress of a wait for processed files. The bar omits the files that were done before the wait.
 func (w *waiting) showJobs(state httpapi.Waited) {
