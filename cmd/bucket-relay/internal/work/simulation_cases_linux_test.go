@@ -10,6 +10,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
+	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // These cases are rare in the seeded scenarios. The farm checks the same properties in them.
@@ -245,4 +247,37 @@ func TestResumedWorkerDropsTheFailedResultOfADeletedJob(t *testing.T) {
 		time.Sleep(4 * time.Minute)
 		f.awaitAllOK(5 * time.Minute)
 	})
+}
+
+func TestResultThatWaitsForALaterPoolRaisesAnAlarm(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1, 1)
+		f.machines[1].faults <- fault{getsSIGTERM, 25 * time.Minute}
+		time.Sleep(time.Minute)
+		f.submit(healthy, time.Second)
+		time.Sleep(10 * time.Minute)
+		if alarms := f.alarms(); len(alarms) > 0 {
+			t.Errorf("after 10 minutes, the hub reports %q", alarms)
+		}
+		time.Sleep(7 * time.Minute)
+		if alarms := f.alarms(); len(alarms) != 1 || !strings.Contains(alarms[0], "cluster second has no worker") {
+			t.Errorf("after 17 minutes, the hub reports %q", alarms)
+		}
+		f.awaitOutcomes(10 * time.Minute)
+		f.awaitAllOK(5 * time.Minute)
+	})
+}
+
+// alarms returns the reasons of the hub's warnings and critical problems.
+func (f *farm) alarms() (reasons []string) {
+	list, err := f.hub.admin.Problems(f.t.Context())
+	f.must(err)
+	for _, p := range list.Problems {
+		if p.Severity == spool.SeverityWarning || p.Severity == spool.SeverityCritical {
+			reasons = append(reasons, p.Reason)
+		}
+	}
+	return reasons
 }
