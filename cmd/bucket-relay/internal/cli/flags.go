@@ -31,8 +31,7 @@ const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as 
              stopped worker to the others; creates a new cluster in the mode one
   by-sender  each sender has a directory, as in shop-3/sales.csv
   replace    a new file overwrites any file of its name, even another sender's
-  results    the job of a moved file fails if its result's name is taken, as the
-             job of a copied file does; otherwise the result gets ~2`
+  results    a moved file's job fails if its result would get a name with ~2`
 
 // SendOptionsHelp explains the options of --send that the centre can choose.
 const SendOptionsHelp = `Options of a site's outbox follow the value of --send, as in sales,rate=1MB/s:
