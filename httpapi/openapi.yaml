@@ -2675,6 +2675,7 @@ components:
         since: { type: string, format: date-time, description: 'And `until` select files by the time at which they entered the archive.' }
         until: { type: string, format: date-time, description: 'exclusive; the default is now' }
         match: { type: string, description: 'a pattern for the original name, such as `*.csv`' }
+        discarded: { type: boolean, description: 'Selects only the files of copied directories that were cancelled, or removed from a queue or from the dead letters.' }
         to: { type: string, description: 'The only collector that gets the files, by its name or id. It gets the files that the rules send to its cluster. If `to` is empty, the files are routed like new files.' }
         ignore_rules: { type: boolean, description: 'the collector `to` gets the files of other clusters too' }
         dry_run: { type: boolean, description: 'count the files without sending them' }

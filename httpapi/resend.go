@@ -17,6 +17,9 @@ type Resend struct {
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"`  // exclusive; the default is now
 	Match string    `json:"match,omitempty"` // a pattern for the original name, such as `*.csv`
+	// Discarded selects only the files of copied directories that were cancelled, or removed from a queue or from the dead
+	// letters.
+	Discarded bool `json:"discarded,omitempty"`
 	// To is the only collector that gets the files, by its name or id. It gets the files
 	// that the rules send to its cluster. If To is empty, the files are routed like new files.
 	To          string `json:"to,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -184,8 +185,10 @@ func TestCancelledFileIsLackingWhileItIsInTheDirectory(t *testing.T) {
 		"deleted":   func(p *pool, file string) { p.must(os.Remove(filepath.Join(p.senders[0].dir, "out", file))) },
 		"corrected": func(p *pool, file string) { mustDrop(p.t, p.senders[0].dir, file, "corrected") },
 		"resent": func(p *pool, file string) {
-			_, err := p.senders[0].operatorClient().Resend(p.t.Context(), httpapi.Resend{Since: time.Unix(1, 0), Match: file}, nil)
-			p.must(err)
+			done, err := p.senders[0].operatorClient().Resend(p.t.Context(), httpapi.Resend{Since: time.Unix(1, 0), Discarded: true}, nil)
+			if err != nil || !slices.Equal(done.Sample, []string{file}) {
+				p.t.Errorf("the resend has returned %+v, %v", done, err)
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -197,7 +200,7 @@ func TestCancelledFileIsLackingWhileItIsInTheDirectory(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				sender.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Running: 1, Waiting: 1})
 				got := sender.awaitProcessed(nil)
-				if len(got.Lacking) != 1 || got.Lacking[0].Entries != 1 || !strings.Contains(got.Lacking[0].Remedy, "--match "+got.Lacking[0].Sample) {
+				if len(got.Lacking) != 1 || got.Lacking[0].Entries != 1 || !strings.Contains(got.Lacking[0].Remedy, "--discarded") {
 					t.Fatalf("after the cancel, got %+v", got)
 				}
 				repair(p, got.Lacking[0].Sample)

@@ -99,8 +99,9 @@ func (r *role) resendCopied(
 	}
 	before := tally.Files
 	err := r.copying.Resend(ctx, copydir.Resend{
-		To:     resend.Queue(),
-		DryRun: req.DryRun,
+		To:            resend.Queue(),
+		DryRun:        req.DryRun,
+		OnlyDiscarded: req.Discarded,
 		Selects: func(f outbox.Archived) bool {
 			isTooNew := !req.Until.IsZero() && !f.At.Before(req.Until)
 			if f.At.Before(req.Since) || isTooNew || !pattern.Matches(f.Name) {

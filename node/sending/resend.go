@@ -69,7 +69,7 @@ func (o *Outboxes) serveResend(w http.ResponseWriter, r *admin.Request) error {
 	if !req.DryRun {
 		o.Router.recordResend(req, done)
 		r.ChangeLog().Info("archived files resent by request", "outbox", req.Spool, "since", req.Since, "until", req.Until, "match", req.Match,
-			"to", req.To, "files", done.Queued, "left", done.Files-done.Queued)
+			"discarded", req.Discarded, "to", req.To, "files", done.Queued, "left", done.Files-done.Queued)
 	}
 	done.Done = true
 	done.Until = req.Until
@@ -109,7 +109,7 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 		if err != nil {
 			return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 		}
-		if r.copying != nil {
+		if r.copying != nil || req.Discarded {
 			continue
 		}
 		files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches)

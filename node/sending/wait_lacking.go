@@ -31,18 +31,13 @@ func (w *waiter) lacking(r *role, guessed map[intake.Reason]intake.Count, leftOu
 		case copydir.Unaccepted.Code:
 			all = append(all, l)
 		case copydir.CodeDiscarded:
-			remedy := w.render(discardRemedy(r.name, l.Sample))
+			resend := message.Run("resend").With("--discarded")
+			remedy := w.render(message.Format("to send the cancelled or discarded files, run %s; otherwise move them out of the directory", resend))
 			all = append(all, httpapi.LeftOut{Kind: l.Kind, Reason: l.Reason, Entries: l.Entries, Sample: l.Sample, Remedy: remedy})
 		}
 	}
 	slices.SortFunc(all, func(a, b httpapi.LeftOut) int { return cmp.Compare(a.Reason, b.Reason) })
 	return all
-}
-
-func discardRemedy(outbox, name string) message.Text {
-	pattern := message.Word(patternSyntax.ReplaceAllString(name, "?"))
-	resend := message.Run("resend").With("--outbox", message.Word(outbox)).With("--all").With("--match", pattern)
-	return message.Format("it was cancelled or discarded; to send it, run %s; otherwise move it out of the directory", resend)
 }
 
 // guessRemedies names the options for the entries that are left out by a guess.

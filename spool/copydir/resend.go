@@ -14,8 +14,9 @@ type Resend struct {
 	// To is the only queue, or "" for the targets that the rules choose.
 	To string
 	// Selects is called for each file that some of these targets are not still due to get. At is when its version was found.
-	Selects func(outbox.Archived) bool
-	DryRun  bool
+	Selects       func(outbox.Archived) bool
+	DryRun        bool
+	OnlyDiscarded bool
 	// Wins makes each file replace the version of any other outbox, if it arrives within [outbox.ConflictTime].
 	Wins bool
 
@@ -25,7 +26,8 @@ type Resend struct {
 // resend implements [Copier.Resend].
 func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name string) bool, conflicts *outbox.Conflicts) error {
 	err := s.ledger.EachCurrent(ctx, 0, func(e ledger.Entry, r ledger.Record) error {
-		if e.Lane == ledger.LaneRepeat || r.AbsentAt != 0 || excludes(e.Name) {
+		isWanted := !req.OnlyDiscarded || r.IsDiscarded()
+		if e.Lane == ledger.LaneRepeat || r.AbsentAt != 0 || !isWanted || excludes(e.Name) {
 			return nil
 		}
 		targets := s.resendTargets(req.To, e, r)

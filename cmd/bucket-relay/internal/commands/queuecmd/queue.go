@@ -24,7 +24,7 @@ import (
 func NewQueue() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "queue",
-		Short: "List, move, drop or skip queued files",
+		Short: "List, move, drop or skip queued files, or cancel jobs",
 		Long: `An outbox has one queue for each collector with undelivered files. Each queue is
 a directory under .relay/queues/ in the outbox, named after its destination:
 

@@ -22,6 +22,7 @@ const resendHelp = `Send files from the archives of a node's outboxes again, und
 names and oldest first. Run the command against the node that sent the files.
 A copied directory counts as an archive, from the time when each file was found.
 --all selects every file, for example to convert a whole library again.
+--discarded selects the copied files that were cancelled, dropped or removed.
 The archive stays unchanged. Files that are not archived yet, because they wait
 for another inbox or are dead letters there, are included. An ordered outbox
 repeats the order in which its files were completed.
@@ -51,7 +52,7 @@ type resendFlags struct {
 func NewResend() *cobra.Command {
 	var o resendFlags
 	cmd := &cobra.Command{
-		Use:   "resend (--since TIME | --all) [--match PATTERN] [--to COLLECTOR]",
+		Use:   "resend (--since TIME | --all | --discarded) [--match PATTERN] [--to COLLECTOR]",
 		Short: "Send archived files again",
 		Long:  resendHelp,
 		Example: `  sudo bucket-relay resend --since 7d --match hello.txt --dry-run
@@ -62,7 +63,8 @@ func NewResend() *cobra.Command {
 	o.period = cli.PeriodFlags(cmd, "archived")
 	cmd.Flags().BoolVar(&o.all, "all", false, "select files of any age, such as a whole copied directory")
 	cmd.MarkFlagsMutuallyExclusive("all", "since")
-	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'")
+	cmd.Flags().BoolVar(&o.selected.Discarded, "discarded", false, "select only the files of copied directories that were cancelled or discarded")
+	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'; without a slash, it applies in all subdirectories")
 	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `collector` (default: follow the rules)")
 	cmd.Flags().BoolVar(&o.selected.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
 	o.outbox = outboxFlag(cmd, "use only this outbox's archive")
@@ -121,7 +123,7 @@ func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resen
 			return r, "", cli.Usage(fmt.Errorf("--%s is empty", flag))
 		}
 	}
-	if o.all {
+	if o.all || (r.Discarded && r.Since.IsZero()) {
 		r.Since = time.Unix(0, 0).UTC() // a node needs a time
 	}
 	if r.Since.IsZero() {

@@ -50,7 +50,7 @@ The command fails if the relay has left out an entry by its own guess, such as a
 hidden file, a link or gearbox.part. It then names the option that sends the
 entry, and the pattern that excludes it. Entries that your patterns leave out,
 system files and drafts that are still being written fail only with --strict.
-A cancelled or discarded file fails while it is in a copied directory.
+A cancelled file of a copied directory fails until you resend or remove it.
 
 ` + processedHelp + `
 
@@ -174,7 +174,7 @@ func (w *waiting) follow(ctx context.Context, timeout time.Duration) (httpapi.Wa
 	case errors.Is(context.Cause(ctx), errTimeout) && slices.ContainsFunc(state.Directories, isComparing):
 		return state, errors.New("the timeout has passed before all files were compared")
 	case errors.Is(context.Cause(ctx), errTimeout) && w.awaitsJobs:
-		return state, errors.New("the timeout has passed before all files were processed; the jobs continue, and --processed=false awaits only their delivery")
+		return state, errors.New("the timeout has passed before all files were processed; the node keeps the jobs")
 	case ctx.Err() != nil:
 		return state, context.Cause(ctx)
 	case w.states > 0:

@@ -119,4 +119,7 @@ func (w *waiting) printFailures(out io.Writer, result waitResult) {
 		fmt.Fprintf(out, "and %d more; %s lists all\n", more, w.Suggest("dead", "ls", "--workers"))
 	}
 	fmt.Fprintf(out, "to run them again, use %s\n", w.Suggest("dead", "retry", "--workers", "--all"))
+	if slices.ContainsFunc(result.Directories, func(d httpapi.WaitedDirectory) bool { return d.Copied && d.Account.Jobs.Failed > 0 }) {
+		fmt.Fprintln(out, "if a copied file is at fault, correct it; its new version ends the failure")
+	}
 }
