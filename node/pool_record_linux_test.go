@@ -110,7 +110,7 @@ func (r *drainRig) wantCountedOnce(want string) {
 	r.t.Helper()
 	r.wantHistory(r.s, httpapi.HistoryFilter{}, want)
 	r.wantHistory(r.s, httpapi.HistoryFilter{Outcome: httpapi.AnyOutcome}, want)
-	waited, err := r.s.adminClient().Wait(r.t.Context(), httpapi.Wait{}, func(httpapi.Waited) {})
+	waited, err := r.s.adminClient().Wait(r.t.Context(), httpapi.Wait{Processed: new(false)}, func(httpapi.Waited) {})
 	r.must(err)
 	if a := waited.Directories[0].Account; a.Delivered != 2 || a.Files() != 2 || a.DeliveredBytes != 6 {
 		r.t.Errorf("%s: the account is %+v", want, a)
