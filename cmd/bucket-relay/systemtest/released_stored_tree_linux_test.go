@@ -189,12 +189,14 @@ func (r *releasedTree) awaitDelivered(names ...string) {
 	r.wait()
 }
 
-// wait runs the command wait, which may fail only for the entries that the inbox "plain" does not accept.
+// wait runs the command wait, which may fail only for the dropped files, and for the entries that the inbox "plain" does
+// not accept.
 func (r *releasedTree) wait() {
 	r.t.Helper()
 	code, out, errText := r.copier.runCommand("wait")
 	lacksTree := code == 1 && strings.Contains(out, "for an inbox without tree") && strings.Contains(errText, "has left out entries")
-	if code != 0 && !lacksTree {
+	lacksDropped := code == 1 && strings.Contains(errText, "it has 2 cancelled or discarded files")
+	if code != 0 && !lacksTree && !lacksDropped {
 		r.t.Fatalf("wait: exit code %d\n%s%s", code, out, errText)
 	}
 }

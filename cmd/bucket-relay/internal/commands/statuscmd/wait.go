@@ -336,7 +336,8 @@ func checkDelivered(state httpapi.Waited, isStrict bool) error {
 			return fmt.Errorf("%s has entries that are left out, which --strict does not allow", d.Path)
 		}
 		if i := slices.IndexFunc(d.Lacking, isDiscarded); i >= 0 {
-			return fmt.Errorf("%s is not complete: files such as %s were cancelled or discarded; resend or remove them", d.Path, d.Lacking[i].Sample)
+			files := console.Count(d.Lacking[i].Entries, "cancelled or discarded file", "cancelled or discarded files")
+			return fmt.Errorf("%s is not complete: it has %s", d.Path, files)
 		}
 		if len(d.Lacking) > 0 {
 			return fmt.Errorf("%s is not complete: the relay has left out entries such as %s; send or exclude them", d.Path, d.Lacking[0].Sample)
@@ -391,7 +392,9 @@ func printLacking(w io.Writer, d httpapi.WaitedDirectory) {
 			continue
 		}
 		name := l.Sample
-		if l.Entries > 1 {
+		if name == "" { // the scan has not named one, as after a restore of the directory
+			name = console.Count(l.Entries, "file", "files")
+		} else if l.Entries > 1 {
 			name += fmt.Sprintf(" and %d more", l.Entries-1)
 		}
 		fmt.Fprintf(w, "  lacking: %s; %s\n", console.Printable(name), console.Printable(l.Remedy))
