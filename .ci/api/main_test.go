@@ -38,7 +38,7 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 	root := t.TempDir()
 	write := func(source string) {
 		api, other, _ := strings.Cut(source, "---")
-		for file, text := range map[string]string{"go.mod": "module m\ngo 1.26\n", "api/a.go": api, "other/a.go": other} {
+		for file, text := range map[string]string{"go.mod": "module m\ngo 1.27\n", "api/a.go": api, "other/a.go": other} {
 			file = filepath.Join(root, file)
 			if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
 				t.Fatal(err)

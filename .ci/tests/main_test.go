@@ -24,7 +24,7 @@ func newModule(t *testing.T) module {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.write("go.mod", "module m\n\ngo 1.26\n")
+	m.write("go.mod", "module m\n\ngo 1.27\n")
 	m.write("tier/tier.go", string(source))
 	return m
 }

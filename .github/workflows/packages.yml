@@ -20,7 +20,7 @@ jobs:
         run: diff <(echo "${GITHUB_REF_NAME#v}") cmd/bucket-relay/VERSION
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # the packages must not depend on an earlier run
       - run: make packages
