@@ -2,7 +2,6 @@ package membership
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -11,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+	"uuid"
 )
 
 // Role is a node's role in raft.
@@ -102,8 +102,8 @@ func (m Meta) gossipName() string { return m.NodeID + "." + strconv.FormatUint(m
 
 // isUUID reports whether s is a non-zero lower-case UUID.
 func isUUID(s string) bool {
-	_, err := parseUUID(s)
-	return err == nil && s != zeroUUID
+	id, err := parseUUID(s)
+	return err == nil && id != uuid.Nil()
 }
 
 // isName reports whether s is a valid display name for a node.
@@ -223,7 +223,7 @@ func decodeMeta(b []byte) (Meta, error) {
 	}
 	later := b[1] > metaRevision
 	m := Meta{
-		NodeID:      formatUUID(b[2:18]),
+		NodeID:      uuid.UUID(b[2:18]).String(),
 		Incarnation: binary.BigEndian.Uint64(b[34:]),
 		HTTPPort:    uint16At(b, 42),
 		RaftPort:    uint16At(b, 44),
@@ -231,8 +231,8 @@ func decodeMeta(b []byte) (Meta, error) {
 		Level:       uint16At(b, 48),
 		HasState:    b[50]&flagHasState != 0,
 	}
-	if network := formatUUID(b[18:34]); network != zeroUUID {
-		m.NetworkID = network
+	if network := uuid.UUID(b[18:34]); network != uuid.Nil() {
+		m.NetworkID = network.String()
 	}
 	known := b[50]&^flagHasState == 0 && int(b[51]) < len(roleCodes) && int(b[52]) < len(intentCodes)
 	if !known && !later {
@@ -319,28 +319,14 @@ func valueOf[T any](codes []T, code byte) T {
 	return codes[0]
 }
 
-const zeroUUID = "00000000-0000-0000-0000-000000000000"
-
 // parseUUID parses a UUID in the form of RFC 9562 §4. It accepts only lower case, so that equal ids
 // are equal strings.
-func parseUUID(s string) (id [16]byte, err error) {
-	raw, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
-	if err != nil || len(raw) != len(id) || formatUUID(raw) != s {
-		return id, fmt.Errorf("%w: %q is not a UUID in lower case", ErrMeta, s)
+func parseUUID(s string) (uuid.UUID, error) {
+	id, err := uuid.Parse(s)
+	if err != nil || id.String() != s {
+		return uuid.Nil(), fmt.Errorf("%w: %q is not a UUID in lower case", ErrMeta, s)
 	}
-	return [16]byte(raw), nil
-}
-
-// formatUUID formats 16 bytes as a UUID. It runs for every message about a node.
-func formatUUID(b []byte) string {
-	var out [len(zeroUUID)]byte
-	for _, part := range []struct{ from, to, at int }{{0, 4, 0}, {4, 6, 9}, {6, 8, 14}, {8, 10, 19}, {10, 16, 24}} {
-		hex.Encode(out[part.at:], b[part.from:part.to])
-	}
-	for _, at := range []int{8, 13, 18, 23} {
-		out[at] = '-'
-	}
-	return string(out[:])
+	return id, nil
 }
 
 // nodeIDOf returns the node id in an untrusted gossip name, or "" if there is no valid id.

@@ -72,7 +72,7 @@ func TestMetaRoundTrips(t *testing.T) {
 func TestInvalidMetaIsNotEncoded(t *testing.T) {
 	for name, change := range map[string]func(*Meta){
 		"no node id":       func(m *Meta) { m.NodeID = "" },
-		"zero node id":     func(m *Meta) { m.NodeID = zeroUUID },
+		"zero node id":     func(m *Meta) { m.NodeID = "00000000-0000-0000-0000-000000000000" },
 		"upper case":       func(m *Meta) { m.NodeID = strings.ToUpper(m.NodeID) },
 		"dashes elsewhere": func(m *Meta) { m.NodeID = "0f1e2d3c4-b5a-4678-9a0b-c1d2e3f40516" },
 		"bad network id":   func(m *Meta) { m.NetworkID = "x" },

@@ -179,8 +179,7 @@ func TestAccountAndWaitAgreeWithTheInboxes(t *testing.T) {
 				default:
 					r.wait(3*pause, ignoreProgress)
 				}
-				time.Sleep(pause)
-				synctest.Wait()
+				synctest.Sleep(pause)
 				r.checkAccount()
 			}
 

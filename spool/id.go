@@ -2,13 +2,12 @@ package spool
 
 import (
 	"cmp"
-	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // SpoolID permanently identifies an outbox. It is generated randomly when the outbox is first
@@ -16,22 +15,14 @@ import (
 type SpoolID [16]byte
 
 // NewSpoolID returns a random id in the form of a version 4 UUID (RFC 9562).
-func NewSpoolID() SpoolID {
-	var id SpoolID
-	_, _ = rand.Read(id[:]) // never fails, see crypto/rand
-	id[6] = id[6]&0x0f | 0x40
-	id[8] = id[8]&0x3f | 0x80
-	return id
-}
+func NewSpoolID() SpoolID { return SpoolID(uuid.NewV4()) }
 
 // String returns the id in the form xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx.
-func (id SpoolID) String() string { return string(id.appendTo(make([]byte, 0, 36))) }
+func (id SpoolID) String() string { return uuid.UUID(id).String() }
 
 func (id SpoolID) appendTo(b []byte) []byte {
-	for _, group := range [][]byte{id[:4], id[4:6], id[6:8], id[8:10]} {
-		b = append(hex.AppendEncode(b, group), '-')
-	}
-	return hex.AppendEncode(b, id[10:])
+	b, _ = uuid.UUID(id).AppendText(b) // never fails
+	return b
 }
 
 // MarshalText encodes the id as String does, for logs and JSON.
@@ -40,27 +31,11 @@ func (id SpoolID) MarshalText() ([]byte, error) { return []byte(id.String()), ni
 // ParseSpoolID parses the form that String returns. It accepts only lower case, so that each id has
 // one text form. Errors wrap ErrID.
 func ParseSpoolID(s string) (SpoolID, error) {
-	var id SpoolID
-	if !hasUUIDLayout(s) {
-		return id, fmt.Errorf("%w: %q is not a spool id", ErrID, s)
+	id, err := uuid.Parse(s)
+	if err != nil || id.String() != s {
+		return SpoolID{}, fmt.Errorf("%w: %q is not a spool id", ErrID, s)
 	}
-	raw, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
-	if err != nil || len(raw) != len(id) {
-		return id, fmt.Errorf("%w: %q is not a spool id", ErrID, s)
-	}
-	copy(id[:], raw)
-	if id.String() != s {
-		return id, fmt.Errorf("%w: %q is not in canonical form", ErrID, s)
-	}
-	return id, nil
-}
-
-// hasUUIDLayout reports whether s has the length and the hyphens of a UUID.
-func hasUUIDLayout(s string) bool {
-	if len(s) != 36 {
-		return false
-	}
-	return s[8] == '-' && s[13] == '-' && s[18] == '-' && s[23] == '-'
+	return SpoolID(id), nil
 }
 
 // ID permanently identifies one claim, and therefore one item. It consists of the outbox, the
@@ -89,11 +64,11 @@ func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // ParseID reads the canonical text form. Errors wrap ErrID.
 func ParseID(s string) (ID, error) {
-	uuid, rest, ok := strings.Cut(s, ".")
+	outbox, rest, ok := strings.Cut(s, ".")
 	if !ok {
 		return ID{}, fmt.Errorf("%w: %q", ErrID, s)
 	}
-	sp, err := ParseSpoolID(uuid)
+	sp, err := ParseSpoolID(outbox)
 	if err != nil {
 		return ID{}, err
 	}

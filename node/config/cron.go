@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -52,10 +53,8 @@ func ParseCron(spec string) (schedule cron.Schedule, err error) {
 	}
 	// By default the library uses the time zone of the time that is passed to Next.
 	fields.Location = zone
-	for _, bits := range []uint64{fields.Second, fields.Minute, fields.Hour, fields.Dom, fields.Month, fields.Dow} {
-		if bits == 0 {
-			return nil, errors.New("a field has no value")
-		}
+	if slices.Contains([]uint64{fields.Second, fields.Minute, fields.Hour, fields.Dom, fields.Month, fields.Dow}, 0) {
+		return nil, errors.New("a field has no value")
 	}
 	if schedule = (zonedSchedule{fields}); schedule.Next(cronEpoch).IsZero() {
 		return nil, errors.New("the schedule never runs because the date does not exist")

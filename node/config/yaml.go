@@ -173,8 +173,7 @@ func (r *reader) checkNesting(tokens token.Tokens) bool {
 func (r *reader) syntaxError(err error) {
 	at := Position{file: r.file}
 	message := firstLine(err.Error())
-	var syntax *yaml.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*yaml.SyntaxError](err); ok {
 		message = firstLine(syntax.Message)
 		if t := syntax.Token; t != nil && t.Position != nil {
 			at.line = t.Position.Line

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"uuid"
 )
 
 // ClientKey is the permanent key pair of a client node. The node id is derived from the public key,
@@ -81,7 +82,7 @@ func clientID(public []byte) string {
 	b := sum[:16]
 	b[6] = b[6]&0x0f | 0x80
 	b[8] = b[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+	return uuid.UUID(b).String()
 }
 
 var clientForm = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)

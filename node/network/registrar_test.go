@@ -274,8 +274,7 @@ func TestRegistrarRegistersAgainWhenTableDiffers(t *testing.T) {
 			if network.count() != 1 || r.status() != "" {
 				t.Errorf("%d registrations, %q", network.count(), r.status())
 			}
-			time.Sleep(55 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(55 * time.Second)
 			want := 1
 			if heartbeat > 0 {
 				want = 6
@@ -287,8 +286,7 @@ func TestRegistrarRegistersAgainWhenTableDiffers(t *testing.T) {
 			for _, lost := range []fsm.Table{tableAt(0), tableAt(0, fsm.Collector{ID: "c1", Cluster: "c", Node: "n", Address: "b", Port: 10100})} {
 				lost.Index = tables.index() + 1
 				tables.replace(lost)
-				time.Sleep(time.Second)
-				synctest.Wait()
+				synctest.Sleep(time.Second)
 				want++
 				if table, _ := tables.get(); !r.isListedIn(table) || network.count() != want {
 					t.Errorf("%d registrations, want %d; the table has %+v", network.count(), want, table)
@@ -315,8 +313,7 @@ func TestRegistrarCallsLegacyServerOncePerHeartbeat(t *testing.T) {
 		defer mustRun(t, r)()
 		time.Sleep(15 * time.Second)
 		tables.replace(tableAt(4, fsm.Collector{ID: r.effective.ID, Cluster: "c", Address: "127.0.0.1", Port: 10100, External: true}))
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		if n := network.count(); n != 3 {
 			t.Errorf("%d registrations in 25 s", n)
 		}
@@ -330,8 +327,7 @@ func TestRegistrarBacksOffWhileRejected(t *testing.T) {
 		}}
 		r := registrarIn(t, t.TempDir(), 0, network, newTableStore(fsm.Table{}))
 		defer mustRun(t, r)()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if n := network.count(); n < 12 || n > 20 { // 0.1 0.2 0.4 0.8 1.6 3.2 5 5 …
 			t.Errorf("%d tries in a minute", n)
 		}
@@ -358,8 +354,7 @@ func TestRegistrarBacksOffWhenTableNeverMatches(t *testing.T) {
 			r := registrarIn(t, t.TempDir(), 10100, network, newTableStore(tableAt(1, c.says)))
 			r.cfg.ID, r.address, r.beats = "c1", "a", site.NewHeartbeats(10*time.Second)
 			defer mustRun(t, r)()
-			time.Sleep(59 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(59 * time.Second)
 			if n := network.count(); n < 6 || n > c.most {
 				t.Errorf("a table with %+v: %d registrations in a minute", c.says, n)
 			}

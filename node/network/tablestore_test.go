@@ -132,8 +132,7 @@ func TestLastTableIsSaved(t *testing.T) {
 		if err := os.Remove(blockingDir); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(retry.Work.Limit())
-		synctest.Wait()
+		synctest.Sleep(retry.Work.Limit())
 		if got := openTableStore(dir, log).index(); got != 1 {
 			t.Errorf("index %d on disk", got)
 		}

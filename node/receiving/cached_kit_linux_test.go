@@ -75,8 +75,7 @@ func testWork(t *testing.T, configure func(*each.Config), test func(*testing.T, 
 
 // pass lets simulated time pass.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (b *workBench) must(err error) {

@@ -242,8 +242,8 @@ func (j *jobs) mayReadErrors(from spool.Sender) bool {
 
 // isWorker reports whether a sender is a worker of `work`, whose name derives from the id in its certificate.
 func isWorker(from spool.Sender) bool {
-	at := strings.LastIndexByte(from.Name, '-')
-	return at > 0 && from.Node != "" && from.Name == fsm.WorkerName(from.Name[:at], from.Node)
+	pool, _, hasID := strings.CutLast(from.Name, "-")
+	return hasID && pool != "" && from.Node != "" && from.Name == fsm.WorkerName(pool, from.Node)
 }
 
 func (j *jobs) serving() (each.Serving, error) {

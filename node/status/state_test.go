@@ -35,8 +35,7 @@ func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 			if logged := log.Count("relay.example.com"); logged != want {
 				t.Fatalf("on day %d the log mentions the certificate %d times, want %d", day, logged, want)
 			}
-			time.Sleep(24 * time.Hour)
-			synctest.Wait()
+			synctest.Sleep(24 * time.Hour)
 		}
 		if issues := s.issues(health.Subject{}, ""); !strings.Contains(fmt.Sprint(issues), "expired on ") {
 			t.Errorf("got the issues %v", issues)

@@ -241,14 +241,12 @@ func TestFailedDirectorySyncIsReported(t *testing.T) {
 		}
 		mustPut(t, m, "a")
 		fail()
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if len(reported) < 100 || !errors.Is(reported[99], ErrUnsynced) {
 			t.Errorf("reported errors: %v", reported)
 		}
 		d.FailWhen(nil)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if len(m.waiting) > 0 || m.pending > 0 {
 			t.Errorf("%d slices wait, %d bytes", len(m.waiting), m.pending)
 		}
@@ -275,8 +273,7 @@ func TestWriteIsNotRepeatedWhenTheJournalCannotBeRemoved(t *testing.T) {
 		m := mustOpen(t, cfg)
 		failKind(d, "remove .journal")
 		mustPut(t, m, "a")
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if !slices.Equal(got, []string{"10957.0.bucket a"}) {
 			t.Errorf("written %q", got)
 		}

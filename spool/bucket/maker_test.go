@@ -126,8 +126,7 @@ func TestFailedWriteIsRetriedWithoutBlockingOtherSlices(t *testing.T) {
 		mustPut(t, m, "a")
 		time.Sleep(time.Second)
 		mustPut(t, m, "b")
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if !slices.Equal(got, []string{"10957.1.bucket b"}) {
 			t.Errorf("written while the first slice fails: %q", got)
 		}
@@ -135,8 +134,7 @@ func TestFailedWriteIsRetriedWithoutBlockingOtherSlices(t *testing.T) {
 			t.Errorf("reported errors: %q", reported)
 		}
 		broken.Clear()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if !slices.Equal(got, []string{"10957.1.bucket b", "10957.0.bucket a"}) {
 			t.Errorf("written after the repair: %q", got)
 		}

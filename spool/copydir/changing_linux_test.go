@@ -32,8 +32,7 @@ func (r *rig) appendTo(name, text string) {
 func (r *rig) produce(duration, period time.Duration, change func(n int)) (got []string) {
 	for n := range int(duration / period) {
 		change(n)
-		time.Sleep(period)
-		synctest.Wait()
+		synctest.Sleep(period)
 		got = append(got, r.take(first)...)
 	}
 	return got

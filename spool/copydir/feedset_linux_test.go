@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
@@ -215,8 +214,7 @@ func TestDroppedBacklogIsReportedForADay(t *testing.T) {
 			r.wantStatus("three dropped files", func(s Status) bool { return len(s.Dropped) == 1 && s.Dropped[0].Files == 3 })
 			r.must(r.call(r.t.Context(), func() error { return r.ledger.Compact(r.t.Context()) }))
 		}
-		time.Sleep(missedTime)
-		synctest.Wait()
+		synctest.Sleep(missedTime)
 		r.wantStatus("no report", func(s Status) bool { return len(s.Dropped)+len(s.Unlisted) == 0 })
 	})
 }

@@ -139,8 +139,7 @@ func (r *rig) skip(existing Existing) {
 }
 
 func (r *rig) settle() {
-	time.Sleep(40 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(40 * time.Second)
 }
 
 func (r *rig) scan() {

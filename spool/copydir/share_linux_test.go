@@ -22,8 +22,7 @@ func TestFileOnSMBIsCopiedOnlyAfterItsClose(t *testing.T) {
 		r.write("sized=1000")
 		release := smb.Hold(r.t, r.path("sized"), disktest.Writes)
 		r.scan()
-		time.Sleep(RestlessTime + time.Minute)
-		synctest.Wait()
+		synctest.Sleep(RestlessTime + time.Minute)
 		r.wantStatus("a restless file", func(s Status) bool { return s.Restless.N == 1 && len(s.Rejected) == 0 })
 		r.write("sized=1234")
 		release()
@@ -35,8 +34,7 @@ func TestFileOnSMBIsCopiedOnlyAfterItsClose(t *testing.T) {
 func TestFileThatIsRewrittenInTheBacklogOfAShareWaits(t *testing.T) {
 	run(t, func(r *rig) {
 		rest := func() {
-			time.Sleep(3 * time.Minute)
-			synctest.Wait()
+			synctest.Sleep(3 * time.Minute)
 		}
 		smb := disktest.NewSMB(disk.Open)
 		r.openSource = smb.Open

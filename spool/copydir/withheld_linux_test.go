@@ -38,8 +38,7 @@ func (r *rig) wantNext(target string, want ...string) {
 func (r *rig) change(file string) {
 	r.write(file)
 	r.Scan()
-	time.Sleep(3 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(3 * time.Second)
 }
 
 func TestMarkerFollowsItsDataToEachInbox(t *testing.T) {

@@ -106,12 +106,10 @@ func isChangedByOthers(err error) bool {
 // withParent calls the function "do" with the open parent directory of path and the last component
 // of path. If create is set, it first creates missing parent directories.
 func (t *Tree) withParent(path string, create bool, do func(d Dir, name string) error) error {
-	slash := strings.LastIndexByte(path, '/')
-	if slash < 0 {
+	dir, name, isNested := strings.CutLast(path, "/")
+	if !isNested {
 		return do(t.Dir, path)
 	}
-	dir := path[:slash]
-	name := path[slash+1:]
 	if !fs.ValidPath(dir) || dir == "." || name == "" || name == ".." {
 		return &fs.PathError{Op: "open", Path: path, Err: fs.ErrInvalid}
 	}

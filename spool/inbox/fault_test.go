@@ -218,7 +218,7 @@ func (sc *scenario) sendAll(in *Inbox, items ...*sentItem) {
 func (sc *scenario) check(when string, again bool) {
 	sc.t.Helper()
 	count := map[string]int{}
-	for _, f := range strings.Split(sc.mustList(), "\n") {
+	for f := range strings.SplitSeq(sc.mustList(), "\n") {
 		if f != "" {
 			_, text, _ := strings.Cut(f, "=")
 			count[text]++

@@ -65,8 +65,8 @@ func (p *netConfig) yaml() string {
 	for _, o := range p.options {
 		fmt.Fprintf(&b, "  %s\n", o)
 	}
-	if strings.HasSuffix(b.String(), "network:\n") {
-		return strings.TrimSuffix(b.String(), "network:\n")
+	if before, ok := strings.CutSuffix(b.String(), "network:\n"); ok {
+		return before
 	}
 	return b.String()
 }

@@ -2,7 +2,6 @@ package datadir
 
 import (
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
 )
@@ -267,10 +267,4 @@ func removeNetwork(dir string) error {
 }
 
 // NewID returns a random version 4 UUID (RFC 9562).
-func NewID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails, see crypto/rand
-	b[6] = b[6]&0x0f | 0x40
-	b[8] = b[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
-}
+func NewID() string { return uuid.NewV4().String() }

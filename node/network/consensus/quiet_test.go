@@ -29,8 +29,7 @@ func TestVoterWithoutMajorityLogsLittle(t *testing.T) {
 		log.Reset()
 		c.kill("n2")
 		c.kill("n3")
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		if n := strings.Count(log.String(), "\n"); n > 3 {
 			t.Errorf("%d lines in ten minutes:\n%.3000s", n, log.String())
 		}

@@ -169,8 +169,7 @@ func TestRemovedLeaderHandsOverFirst(t *testing.T) {
 		leader := n.mustLead()
 		await.Sleep(t.Context(), time.Second)
 		err := leader.Remove(t.Context(), leader.cfg.NodeID)
-		var notLeader *NotLeaderError
-		if !errors.As(err, &notLeader) {
+		if _, ok := errors.AsType[*NotLeaderError](err); !ok {
 			t.Fatalf("remove itself: %v", err)
 		}
 		next := n.mustLead()

@@ -3,6 +3,7 @@ package delivery
 import (
 	"cmp"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -137,11 +138,11 @@ func (w *worker) isSilent() bool {
 func (w *worker) observeReceipts(r *request, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for i := len(r.results) - 1; i >= 0; i-- {
-		if r.results[i].Err != nil {
+	for _, result := range slices.Backward(r.results) {
+		if result.Err != nil {
 			continue
 		}
-		load := r.results[i].Receipt.Load
+		load := result.Receipt.Load
 		if load == nil {
 			w.kind = kindOther
 			return

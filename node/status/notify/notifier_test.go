@@ -106,8 +106,7 @@ func (f *fixture) set(issues ...health.Issue) { f.with(func() { f.snapshot.Issue
 
 // after lets time pass and returns the messages that were delivered.
 func (f *fixture) after(d time.Duration) (messages []Message) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	f.with(func() { messages, f.messages = f.messages, nil })
 	return messages
 }

@@ -130,8 +130,7 @@ func TestRecordsDoNotAccumulate(t *testing.T) {
 				t.Errorf("%s: %+v", id, got)
 			}
 		}
-		time.Sleep(maxIdle + 2*pruneInterval)
-		synctest.Wait()
+		synctest.Sleep(maxIdle + 2*pruneInterval)
 		if len(m.jobs) > 0 {
 			t.Errorf("%d jobs remain", len(m.jobs))
 		}

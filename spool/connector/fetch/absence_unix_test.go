@@ -189,7 +189,7 @@ func TestWholeDownloadThatIsListedButNoLongerSelectedIsRemembered(t *testing.T) 
 
 // shift moves the times of files whose names are single letters.
 func (w *world) shift(names string, by time.Duration) {
-	for _, name := range strings.Split(names, "") {
+	for name := range strings.SplitSeq(names, "") {
 		w.files[name] = remoteFile{w.files[name].content, w.files[name].modified.Add(by)}
 	}
 }

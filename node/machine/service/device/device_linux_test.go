@@ -17,10 +17,10 @@ import (
 func mustMakeTree(t *testing.T) (top string, _ tree) {
 	t.Helper()
 	top, err := filepath.EvalSymlinks(t.TempDir())
-	for _, dir := range strings.Fields("dev/dri/by-path dev/serial/by-id dev/pts dev/shm dev/empty opt") {
+	for dir := range strings.FieldsSeq("dev/dri/by-path dev/serial/by-id dev/pts dev/shm dev/empty opt") {
 		err = errors.Join(err, os.MkdirAll(top+"/"+dir, 0o755))
 	}
-	for _, node := range strings.Fields("null tty tty1 ttyUSB0 nvidia0 nvidiactl dri/card0 dri/renderD128 pts/0") {
+	for node := range strings.FieldsSeq("null tty tty1 ttyUSB0 nvidia0 nvidiactl dri/card0 dri/renderD128 pts/0") {
 		err = errors.Join(err, syscall.Mkfifo(top+"/dev/"+node, 0o600))
 	}
 	for link, target := range map[string]string{

@@ -21,7 +21,7 @@ func scene(spec string) *situation {
 	now, self := time.Unix(1_000_000, 0), ""
 	var members []Member
 	state, remembered := State{NetworkID: "net", Contacts: make(map[string]Contact), Collecting: make(map[string]bool)}, make(memory)
-	for _, word := range strings.Fields(spec) {
+	for word := range strings.FieldsSeq(spec) {
 		what, marks, _ := strings.Cut(word, ":")
 		id, kind := what[:len(what)-1], what[len(what)-1]
 		self = cmp.Or(self, id)

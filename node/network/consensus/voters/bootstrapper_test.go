@@ -19,8 +19,7 @@ const formTime = 1500 * time.Millisecond
 // wantNetworks sleeps for d and then compares the bootstrapped networks with want.
 func wantNetworks(t *testing.T, v *fakeNodes, d time.Duration, want ...[]string) {
 	t.Helper()
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	if diff := cmp.Diff(want, v.networks()); diff != "" {
 		t.Errorf("after %s: -want +got\n%s", d, diff)
 	}

@@ -35,8 +35,7 @@ func TestLoopGrowsANetwork(t *testing.T) {
 // after sleeps for d and compares the actions executed meanwhile with want.
 func after(t *testing.T, f *fakeRaft, d time.Duration, want ...string) {
 	t.Helper()
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	if diff := cmp.Diff(want, f.drainActions()); diff != "" {
 		t.Errorf("within %s: -want +got\n%s", d, diff)
 	}
@@ -116,8 +115,7 @@ func TestLoopRetriesFailedActionAndContinues(t *testing.T) {
 		c.put(member("2"))
 		after(t, f, 900*time.Millisecond, "put n2 failed", "nonvoter 2 at h2:1")
 		after(t, f, time.Second, "put n2 failed")
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		if n := len(f.drainActions()); n < 15 || n > 40 {
 			t.Errorf("tried %d times in ten minutes", n)
 		}
@@ -138,8 +136,7 @@ func TestLoopDoesNotSpin(t *testing.T) {
 		synctest.Wait()
 		c.change("1", func(m *Member) { m.Leaving = true })
 		after(t, f, 900*time.Millisecond, "transfer to 2")
-		time.Sleep(30 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(30 * time.Second)
 		if actions := f.drainActions(); len(actions) < 4 || len(actions) > 8 {
 			t.Errorf("actions within 30 s: %q", actions)
 		}

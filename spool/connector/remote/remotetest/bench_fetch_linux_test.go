@@ -19,7 +19,7 @@ func BenchmarkFetch(b *testing.B) {
 			b.Run(server.name+"/"+l.name, func(b *testing.B) {
 				s, parallel := server.start(b, b.TempDir()), fmt.Sprint(l.parallel)
 				upload(b, binary, s, l)
-				for _, tool := range strings.Fields(strings.Repeat("fetch rclone ", 3)) {
+				for tool := range strings.FieldsSeq(strings.Repeat("fetch rclone ", 3)) {
 					b.Run(tool, func(b *testing.B) {
 						for range b.N {
 							b.StopTimer()
