@@ -281,27 +281,22 @@ func (r *Request) DecodeShortened(into any, maxList int) (present bool, err erro
 func describeJSONError(err error) string {
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		text := fmt.Sprintf("want %s, not %s", describeGoType(wrong.Type), describeJSONValue(wrong.Value))
-		field := wrong.Field
-		for outer, rest, nested := strings.Cut(field, "."); nested && outer[0] <= 'Z'; outer, rest, nested = strings.Cut(field, ".") {
-			field = rest // outer is an embedded type
-		}
-		if field != "" {
-			text = field + ": " + text
+		if wrong.Field != "" {
+			text = wrong.Field + ": " + text
 		}
 		return text
 	}
 	if wrong, ok := errors.AsType[*time.ParseError](err); ok {
 		return fmt.Sprintf("invalid time %.40q: want a time like 2026-07-01T12:00:00Z", wrong.Value)
 	}
-	text := strings.TrimPrefix(err.Error(), "json: ")
-	if strings.HasPrefix(text, "Time.UnmarshalJSON: ") {
-		return "want a time like 2026-07-01T12:00:00Z, in quotes"
-	}
-	return text
+	return strings.TrimPrefix(err.Error(), "json: ")
 }
 
 // describeGoType describes the expected type of a field for an error message.
 func describeGoType(t reflect.Type) string {
+	if t == reflect.TypeFor[time.Time]() {
+		return `a time like "2026-07-01T12:00:00Z"`
+	}
 	switch t.Kind() {
 	case reflect.String:
 		return "a string"

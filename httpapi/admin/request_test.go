@@ -81,14 +81,14 @@ func TestProblemDetailsOmitRepetitionAndGoTypes(t *testing.T) {
 		col + `{"port":99999999999999999999}`:                 "port: want a whole number, not 99999999999999999999",
 		col + `{"external":1}`:                                "external: want true or false, not a number",
 		col + `{"node":{}}`:                                   "node: want a string, not an object",
-		col + `{"skip_ports":["x"]}`:                          "skip_ports: want a whole number, not a string",
+		col + `{"skip_ports":["x"]}`:                          "skip_ports.0: want a whole number, not a string",
 		col + `{"skip_ports":true}`:                           "skip_ports: want a list, not true or false",
 		col + `[]`:                                            "want an object, not a list",
 		"PUT /v1/clusters/c " + `{"mode":7}`:                  "mode: want a string, not a number",
 		"PUT /v1/clusters/c " + `{"collectors":{}}`:           "collectors: want a list, not an object",
 		"POST /v1/dead/retry " + `{"before":"noon"}`:          `before "noon": want a date such as 2026-07-01, a time such as '2026-07-01 14:30', an age such as 36h or 7d, today or yesterday`,
-		"POST /v1/dead/retry " + `{"before":12}`:              "want a time like 2026-07-01T12:00:00Z, in quotes",
-		"POST /v1/queues/drop " + `{"queue":"c@","before":1}`: "want a time like 2026-07-01T12:00:00Z, in quotes",
+		"POST /v1/dead/retry " + `{"before":12}`:              `before: want a time like "2026-07-01T12:00:00Z", not a number`,
+		"POST /v1/queues/drop " + `{"queue":"c@","before":1}`: `before: want a time like "2026-07-01T12:00:00Z", not a number`,
 	} {
 		parts := strings.SplitN(call, " ", 3)
 		if p := apitest.WantRejection(t, call, apitest.RequestWithBody(h, parts[0], parts[1], parts[2], nil), 400, "bad-body"); p.Detail != want {
