@@ -14,10 +14,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 )
 
-// awaitProcessed returns the last state of the only directory after a wait without options. progress may be nil.
+// awaitProcessed returns the last state of the only directory after a wait that requires outcomes. progress may be nil.
 func (r *resident) awaitProcessed(progress func(httpapi.WaitedDirectory)) httpapi.WaitedDirectory {
 	r.world.t.Helper()
-	return r.waitWith(httpapi.Wait{}, progress)
+	return r.waitWith(httpapi.Wait{Processed: new(true)}, progress)
 }
 
 func (r *resident) waitWith(req httpapi.Wait, progress func(httpapi.WaitedDirectory)) httpapi.WaitedDirectory {
@@ -57,7 +57,7 @@ func TestWaitReturnsWithinTwoSecondsOfTheLastResult(t *testing.T) {
 				p := start(t)
 				p.submit(3)
 				var underWay httpapi.Jobs
-				got := p.senders[0].awaitProcessed(func(d httpapi.WaitedDirectory) {
+				got := p.senders[0].waitWith(httpapi.Wait{}, func(d httpapi.WaitedDirectory) {
 					if d.Account.Jobs.Done == 2 && underWay.PerS == 0 {
 						underWay = d.Account.Jobs
 					}
@@ -152,10 +152,10 @@ func TestWaitForOutcomesNeedsAnInboxThatReportsThem(t *testing.T) {
 		p := newPool(t, 1, 0)
 		p.setOption("acknowledge: published")
 		p.submit(1)
-		if got := p.senders[0].awaitProcessed(nil); got.Outcome != httpapi.WaitDelivered || got.Processing != nil {
+		if got := p.senders[0].waitWith(httpapi.Wait{}, nil); got.Outcome != httpapi.WaitDelivered || got.Processing != nil {
 			t.Errorf("by default, got %+v", got)
 		}
-		got := p.senders[0].waitWith(httpapi.Wait{Processed: new(true)}, nil)
+		got := p.senders[0].awaitProcessed(nil)
 		if got.Outcome != httpapi.WaitFailed || !strings.Contains(got.Reason, "reports outcomes") {
 			t.Errorf("got %+v", got)
 		}
@@ -173,7 +173,7 @@ func TestWaitFailsBesideAJobThatHasFailedBeforeARestart(t *testing.T) {
 		}
 		sender.stop()
 		sender.start()
-		if got := sender.awaitProcessed(nil); got.Outcome != httpapi.WaitFailed || got.Account.Jobs.Failed != 1 {
+		if got := sender.waitWith(httpapi.Wait{}, nil); got.Outcome != httpapi.WaitFailed || got.Account.Jobs.Failed != 1 {
 			t.Errorf("got %+v", got)
 		}
 	})
@@ -199,12 +199,12 @@ func TestCancelledFileIsLackingWhileItIsInTheDirectory(t *testing.T) {
 				p.submit(2)
 				time.Sleep(20 * time.Second)
 				sender.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Running: 1, Waiting: 1})
-				got := sender.awaitProcessed(nil)
+				got := sender.waitWith(httpapi.Wait{}, nil)
 				if len(got.Lacking) != 1 || got.Lacking[0].Entries != 1 || !strings.Contains(got.Lacking[0].Remedy, "--discarded") {
 					t.Fatalf("after the cancel, got %+v", got)
 				}
 				repair(p, got.Lacking[0].Sample)
-				if got := sender.awaitProcessed(nil); got.Outcome != httpapi.WaitDelivered || len(got.Lacking) > 0 {
+				if got := sender.waitWith(httpapi.Wait{}, nil); got.Outcome != httpapi.WaitDelivered || len(got.Lacking) > 0 {
 					t.Errorf("got %+v", got)
 				}
 			})
