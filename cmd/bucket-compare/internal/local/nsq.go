@@ -5,6 +5,7 @@ package local
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -30,6 +31,7 @@ func nsqTransfer(durable bool) transferFunc {
 		}
 
 		cfg := nsq.NewConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 		cfg.MaxInFlight = inFlight
 		cfg.OutputBufferTimeout = 25 * time.Millisecond // the default delays the last files by 250 ms
 		producer, err := nsq.NewProducer(address, cfg)
@@ -37,13 +39,11 @@ func nsqTransfer(durable bool) transferFunc {
 			return result{}, err
 		}
 		defer producer.Stop()
-		producer.SetLoggerLevel(nsq.LogLevelError)
 		consumer, err := nsq.NewConsumer("files", "carry", cfg)
 		if err != nil {
 			return result{}, err
 		}
 		defer func() { consumer.Stop(); <-consumer.StopChan }()
-		consumer.SetLoggerLevel(nsq.LogLevelError)
 		received := make(chan message, cfg.MaxInFlight)
 		consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 			m.DisableAutoResponse()
