@@ -52,8 +52,9 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 	}
 	promised := []promise{{
 		dir: "api", roots: []string{"New", "Client"}, constants: []string{"Status*"},
-		only:   map[string][]string{"Options": {"Kept"}},
-		broken: []string{"(*Client).Retired"},
+		only:    map[string][]string{"Options": {"Kept"}},
+		removed: []string{"(*Client).Retired"},
+		changed: []string{"Options.Kept"},
 	}}
 	for _, c := range []struct{ from, to, want string }{
 		{"New", "Open", "New: removed"},
@@ -74,6 +75,7 @@ func TestOnlyChangesToTheStableAPIFail(t *testing.T) {
 		{"Limit", "Max", ""},
 		{"func (*Client) Retired() {}", "", ""},
 		{", Internal", "", ""},
+		{"Internal int", "Internal *int", ""},
 	} {
 		write(strings.ReplaceAll(releasedSource, c.from, c.to))
 		var out strings.Builder

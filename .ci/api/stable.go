@@ -20,9 +20,10 @@ type promise struct {
 	roots     []string            // patterns of types, functions and variables
 	constants []string            // patterns of the constants that are roots too
 	only      map[string][]string // for some of the package's types, the only stable fields and methods
-	// broken lists the stable names that the next release removes or changes on purpose, such as Name or (*Type).Method.
-	// Each needs an upgrade step in the changelog. Empty the list after that release.
-	broken []string
+	// removed lists the stable names that the next release removes on purpose, such as Name or (*Type).Method. Each
+	// needs an upgrade step in the changelog. Empty the list after that release.
+	removed []string
+	changed []string // likewise, for the names that get another type
 }
 
 var all = []string{"*"}
@@ -48,10 +49,11 @@ var promises = []promise{
 			"DefaultPort", "AllSites", "AnyOutcome", "CodeNoProblem",
 			"Expect*", "Kind*", "Managed*", "Outcome*", "Pause*", "Rights*", "Role*", "Source*", "Status*", "Step*", "Target*",
 		},
-		broken: []string{
+		removed: []string{
 			"(*Client).OriginalClusters", "ClusterSpec.Portable", "OriginalAddress", "OriginalClusters", "OriginalRegistration",
-			"RightsUpgrade", "Wait.Processed",
+			"RightsUpgrade",
 		},
+		changed: []string{"Wait.Processed"},
 	},
 }
 
@@ -85,6 +87,11 @@ func (p promise) violations(released, current *types.Package) (found []string) {
 
 // accepts reports whether a message of apidiff describes an intended change.
 func (p promise) accepts(change string) bool {
-	name, _, _ := strings.Cut(change, ": ")
-	return slices.Contains(p.broken, name) || slices.ContainsFunc(accepted, func(end string) bool { return strings.HasSuffix(change, end) })
+	if name, isRemoval := strings.CutSuffix(change, ": removed"); isRemoval {
+		return slices.Contains(p.removed, name)
+	}
+	if name, _, isChange := strings.Cut(change, ": changed from "); isChange {
+		return slices.Contains(p.changed, name)
+	}
+	return slices.ContainsFunc(accepted, func(end string) bool { return strings.HasSuffix(change, end) })
 }
