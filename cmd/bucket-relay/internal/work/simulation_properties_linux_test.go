@@ -185,9 +185,24 @@ func (rec *record) mayBeginUnasked(r *run) bool {
 		}
 		keepsLeases := o.kind != outageDown || o.host == hubHost
 		hasLease := keepsLeases && silence <= lease+inFlight
-		hasWaited := o.kind == outageCut && silence >= patience
+		hasWaited := o.kind == outageCut && r.began.Sub(rec.unheardSince(r, o.from)) >= patience
 		return hasLease || hasWaited
 	})
+}
+
+// unheardSince extends a silence that begins at since by the outages that precede it without time to reconnect. A worker
+// that was down begins to wait when it returns.
+func (rec *record) unheardSince(r *run, since time.Time) time.Time {
+	for _, o := range slices.Backward(rec.outagesOf(r)) {
+		if !o.from.Before(since) || o.to.Add(reconnection).Before(since) {
+			continue
+		}
+		if o.kind == outageDown && o.host == r.host {
+			return o.to
+		}
+		since = o.from
+	}
+	return since
 }
 
 // mayBeInFlight reports whether the upload of a result may have begun under a lease, before an outage held it back.
