@@ -134,7 +134,7 @@ own_user() {
 # user_without_rights can neither read nor change a site, and learns the remedy.
 user_without_rights() {
   says a 'sudo -u nobody bucket-relay history' 'serves only its own user and root'
-  says a 'sudo -u nobody bucket-relay pause outbox /srv/A --for 1h' 'run the command with sudo'
+  says a 'sudo -u nobody bucket-relay pause outbox /srv/A --for 1h' 'run the command as the user alice'
   on a 'sudo curl -fsS -o /dev/null http://127.0.0.1:10088/v1/status' || fail "the service's sandbox hides the user of a connection"
 }
 
