@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -33,7 +34,9 @@ func TestRefusedInboxPrintsACommandThatWorks(t *testing.T) {
 		command, inbox := found[1], found[2]
 		put(t, v.stored, files{"a.csv": "old"})
 		put(t, inbox, files{"a.csv": "new", "May/empty": ""})
+		put(t, inbox, files{".relay/subdirectories": ""}) // as the node of a new inbox does
 		must(t, os.Chown(inbox, alice, alice))
+		must(t, os.Chown(filepath.Join(inbox, ".relay"), alice, alice))
 
 		v.unmount()
 		output := start(t, asAlice(t, "sh", "-c", "exec "+command))
