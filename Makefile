@@ -88,6 +88,7 @@ release-check: cross arm wine debian13 ## test what CI leaves to a release: othe
 	$(MAKE) benchmarks BENCHPARTS=local BENCHMARKS= BENCHFLAGS="--scale 0.01 --runs 1"
 	$(MAKE) benchmarks BENCHPARTS=links BENCHMARKS= LINKFLAGS="--scale 0.01 --profiles lte --workloads readings,large,second,idle"
 	$(MAKE) benchmarks BENCHPARTS=pool BENCHMARKS= POOLFLAGS="--scale 0.1"
+	$(MAKE) benchmarks BENCHPARTS=chain BENCHMARKS= CHAINFLAGS="--runs 1 --scale 0.1"
 	go -C cmd/bucket-compare test ./...
 	$(MAKE) benchmarks BENCHPARTS=farm BENCHMARKS= FARMFLAGS="--runs 1 --scale 0.1 --workers 10 --replacements 2"
 

@@ -1,5 +1,5 @@
 # The part of .ci/tutorial that runs pipeline.md, admin-api.md and the README's three nodes as written, on the
-# hosts n1 to n4. Any member may be elected. To choose the leader that the reader stops, set LEADER=n1.
+# hosts n1 to n4. Any member may be elected.
 
 # pattern_of OUTPUT prints a regular expression for an output that a page shows. The real output may differ in its
 # spacing, ids, leader and numbers of several digits, and may continue. … stands for any text, or alone for any lines.
@@ -8,7 +8,6 @@ pattern_of() {
     s/[][\.*^$(){}?+|]/\\&/g
     s/^ +//; s/ +/ +/g
     s/[0-9a-f]{8}[0-9a-f-]*/<id>/g; s/[0-9]{2,}/[0-9]+/g; s/<id>/[0-9a-f-]+/g
-    s/^leader \+n[1-4]/leader n[1-4]/
     /^…$/{ s/.*/(.*<end>)?/; b }
     s/…/[^<end>]*/g; s/.*/ *& *<end>/' <<<"$1" | tr -d '\n' | sed 's/<end>/\n/g'
 }
@@ -35,11 +34,6 @@ powers_off() {
   retry grep -qx 'populated 0' "$cgroup/$1/cgroup.events"
 }
 
-find_leader() {
-  [[ -z ${LEADER:-} ]] || retry on n1 "sudo bucket-relay health | grep -q '^leader $LEADER,' || { sudo bucket-relay leader transfer --to $LEADER; false; }" >&2
-  on n1 'sudo bucket-relay health' | sed -n 's/^leader \(n[1-3]\),.*/\1/p'
-}
-
 # follow_block BLOCK OUTPUT runs a block on the hosts that its first line names, side by side. It repeats the block
 # only if that line says so.
 follow_block() {
@@ -54,14 +48,6 @@ follow_block() {
     '; the connection breaks') run=(powers_off) ;;
     *) fail "this block has an unknown instruction: $1" ;;
   esac
-  case $targets in
-    'the leader')
-      stopped=$(find_leader)
-      targets=$stopped
-      ;;
-    'the former leader') targets=$stopped ;;
-    'another member') targets=$(printf '%s\n' "${hosts[@]}" | grep -vxm1 "$stopped") ;;
-  esac
   [[ $targets =~ ^n[1-4]((, | and )n[1-4])*$ ]] || fail "this block names an unknown host: $1"
   echo "tutorial: ${SECONDS}s, on $targets: $(sed -n 2p <<<"$1")"
   for name in $(grep -o 'n[1-4]' <<<"$targets"); do
@@ -75,7 +61,7 @@ follow_block() {
 
 # follow_page PAGE runs each sh block, and compares its output with the text block that follows it.
 follow_page() {
-  local line inside='' blocks=() outputs=() i stopped
+  local line inside='' blocks=() outputs=() i
   while IFS= read -r line; do
     case $inside:$line in
       ':```sh') inside=sh blocks+=('') outputs+=('') ;;
@@ -91,23 +77,44 @@ follow_page() {
   done
 }
 
-# all_archived fails unless both archives have the result of each order, and at most three repeats.
+# all_archived fails unless both archives have each order of the shop once, in the directory of its day.
 all_archived() {
   local name
-  retry on n1 '! sudo systemctl is-active --quiet producer'
-  succeeds n1 'sudo bucket-relay wait; scp produced.txt n2:'
+  succeeds n1 'scp produced.txt n2:'
   for name in n1 n2; do
-    retry succeeds "$name" 'diff <(sort produced.txt) <(ls archive | grep -v "~")'
-    succeeds "$name" 'ls archive | grep "~" | awk "{ print } END { exit (NR > 3) }"'
-    on "$name" 'for file in $(<produced.txt); do
-      read -r result <"archive/$file"
-      [[ ${result#rush } == "order ${file//[^0-9]/} packed on n"[234] ]]
+    retry succeeds "$name" 'diff <(sort produced.txt) <(find archive -type f -not -path "*/.*" -printf "%f\n" | sort)'
+    on "$name" 'for file in archive/*/*; do
+      read -r day _ number _ <"$file"
+      [[ $file == "archive/$day/order-$number.txt" ]]
     done' || fail "an order in the archive of $name has the wrong content"
   done
 }
 
+# stage_lacks_key lets the command of a stage look for the network key, also through the node's process.
+stage_lacks_key() {
+  says n1 'sudo bucket-relay work --from spy --start -- cat /etc/bucket-relay/network.key' 'a stage cannot use'
+  succeeds n1 'pid=$(sudo systemctl show --value -p MainPID bucket-relay) key=etc/bucket-relay/network.key
+    sudo bucket-relay work --from spy --to archive --start -- sh -c "cd /; cat $key proc/$pid/root/$key >\$0 2>&1 || true" {result}.txt
+    echo job >spied.txt'
+  retry succeeds n1 'sudo bucket-relay send --to spy spied.txt'
+  retry succeeds n1 'test -s archive/spied.txt'
+  succeeds n1 'cat archive/spied.txt; [[ $(grep -c ^cat: archive/spied.txt) == 2 ]]'
+}
+
+# stage_outlasts_its_member lets the stage of stage_lacks_key run a job while its node is stopped, and removes the stage.
+stage_outlasts_its_member() {
+  succeeds n1 'sudo systemctl stop bucket-relay'
+  succeeds n2 'echo job >alone.txt'
+  retry succeeds n2 'sudo bucket-relay send --wait=false --to spy alone.txt'
+  retry succeeds n2 'test -e archive/alone.txt'
+  succeeds n1 'sudo systemctl start bucket-relay'
+  retry succeeds n1 'test -e archive/alone.txt && sudo bucket-relay health'
+  succeeds n1 'sudo bucket-relay work --from spy --stop; rm archive/{spied,alone}.txt'
+  succeeds n2 'rm archive/{spied,alone}.txt'
+}
+
 network_state() {
-  on n1 'sudo bucket-relay clusters; sudo bucket-relay collectors; ls . archive'
+  on n1 '{ sudo bucket-relay clusters; sudo bucket-relay collectors; } | grep ^archive; ls . archive'
 }
 
 # three_nodes checks the README's section. Its last two commands query the API, and pipeline.md has run the others.
@@ -120,21 +127,22 @@ three_nodes() {
   retry shows n1 "{ ${commands[-2]}"$'\n'"${commands[-1]}"$'\n'"} 2>/dev/null" "$(grep '^{"healthy"' README.md | sed 's/"n[1-3]"/"n…"/')"
 }
 
-# add_member adds n4 as the third member, as network.md describes, and gives it the worker of pipeline.md.
+# add_member turns the shop into the third member, as network.md describes.
 add_member() {
-  succeeds n1 'sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join --collect work=/srv/work,worker --send archive=/srv/done --start'
-  succeeds n4 "$(grep -m 1 '^sudo bucket-relay each' deploy/manual/tutorials/pipeline.md)"
-  retry on n1 'sudo bucket-relay clusters | grep -q "work on n4"'
+  succeeds n4 'sudo bucket-relay leave'
+  succeeds n1 'sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join --force --start'
 }
 
-# retire_worker retires n4 while it has unread orders, as nodes.md describes.
+# retire_worker makes a pool of inboxes, and retires n4 while it has unread files, as nodes.md describes.
 retire_worker() {
-  follow_block $'# On n2 and n4\nsudo systemctl stop bucket-relay-each@work' ''
-  succeeds n1 'for n in {10..29}; do echo "order $n new" >orders/late-$n.txt; echo late-$n.txt >>produced.txt; done'
+  follow_block $'# On n2 and n4\nsudo bucket-relay add --collect work=/srv/work,worker --send archive=/srv/done
+    sudo bucket-relay each /srv/work --results /srv/done --start -- cp {} {result}.txt
+    sudo systemctl stop bucket-relay-each@work' ''
+  succeeds n1 'sudo bucket-relay add --send work=~/late; for n in {10..29}; do echo "$n" >late/.draft; mv late/.draft late/late-$n.txt; done'
   retry succeeds n4 'ls /srv/work/late-*'
   succeeds n4 'sudo bucket-relay drain work@n4'
   succeeds n2 'sudo systemctl start bucket-relay-each@work'
-  all_archived
+  retry succeeds n1 'diff <(seq 10 29) <(cat archive/late-*)'
   succeeds n4 'sudo bucket-relay leave'
   retry succeeds n1 'sudo bucket-relay status --check'
 }
@@ -145,9 +153,11 @@ pipeline() {
   add_member & # early, because a new member waits before it votes
   adding=$!
   all_archived
-  succeeds n1 'sudo bucket-relay trace archive/rush-1.txt'
+  succeeds n1 'sudo bucket-relay trace archive/*/order-1.txt'
+  stage_lacks_key
   says n2 'bucket-relay init --dry-run' 'already has a node for the service'
   wait "$adding" || fail "n4 has not joined"
+  stage_outlasts_its_member
   before=$(network_state)
   follow_page deploy/manual/tutorials/admin-api.md
   diff <(echo "$before") <(network_state) || fail "admin-api.md has not undone its changes"

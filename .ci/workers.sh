@@ -150,7 +150,7 @@ outlives_a_killed_job() {
   succeeds n2 "$start_films --tries 1 --env 'SUFFIX= again' $convert"
   pid=$(unit_value MainPID)
   submit_job huge
-  retry on n1 'sudo bucket-relay dead ls --workers | grep -q huge'
+  retry on n1 'sudo bucket-relay dead ls | grep -q huge'
   submit_job small
   has_result small ' again'
   has_started huge 1 || fail "the service ignores --tries"

@@ -16,7 +16,7 @@ type Account struct {
 	ToGoBytes      int64   `json:"to_go_bytes"`           // an estimate for an outbox that was opened with a large backlog
 	SentBytes      int64   `json:"sent_bytes,omitempty"`  // the part of ToGoBytes that has left in running uploads
 	BytesPerS      int64   `json:"bytes_per_s,omitempty"` // over the last 30 seconds, before compression; omitted while nothing moves
-	LeftS          float64 `json:"left_s,omitempty"`      // the time that the files to go need at that speed
+	LeftS          float64 `json:"left_s,omitempty"`      // the time that the files to go need at that speed, unless they are jobs
 	// Counting is set while the directory may have more entries, because a scan has not ended or cannot see all of them.
 	Counting bool `json:"counting,omitempty"`
 	// Jobs is omitted until an inbox has asked the open outbox to retain a file.

@@ -142,8 +142,8 @@ func (c *Client) Addr() string { return c.base }
 // Close closes idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// At returns a client whose requests about queues, pauses and dead letters are forwarded to the named member or site.
-// It shares the connections of c. With an empty name, nothing is forwarded.
+// At returns a client whose requests about queues, pauses, dead letters and resends are forwarded to the named member or
+// site. It shares the connections of c. With an empty name, nothing is forwarded.
 func (c *Client) At(node string) *Client {
 	at := *c
 	at.node = node

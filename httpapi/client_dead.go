@@ -40,6 +40,7 @@ func deadValues(f DeadFilter, after string, limit int) url.Values {
 		"spool":     f.Spool,
 		"collector": f.Collector,
 		"cluster":   f.Cluster,
+		"stage":     f.Stage,
 		"code":      f.Code,
 		"name":      f.Name,
 		"after":     after,

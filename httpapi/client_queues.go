@@ -87,7 +87,7 @@ func (c *Client) Withdraw(ctx context.Context, w Withdrawal) (Withdrawn, error) 
 func (c *Client) Resend(ctx context.Context, r Resend, progress func(Resent)) (state Resent, err error) {
 	r.Progress = progress != nil
 	if !r.Progress {
-		return post[Resent](ctx, c, "/v1/resend", r)
+		return post[Resent](ctx, c, pathAt("/v1/resend", c.node), r)
 	}
-	return postAndFollow(ctx, c, "/v1/resend", r, bulkTimeout, func(state Resent) bool { return state.Done }, progress)
+	return postAndFollow(ctx, c, pathAt("/v1/resend", c.node), r, bulkTimeout, func(state Resent) bool { return state.Done }, progress)
 }

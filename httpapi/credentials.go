@@ -13,7 +13,7 @@ type TokenRequest struct {
 	// Site is the name under which a client node with this token appears. It is optional, and excludes
 	// the scope admin.
 	Site string `json:"site,omitempty"`
-	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs Site.
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate, send_window or keep. It needs Site.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 
 	// The following fields need Site.

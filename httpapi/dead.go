@@ -50,6 +50,10 @@ type DeadFile struct {
 	Output string `json:"output,omitempty"`
 	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
 	CollectorName string `json:"collector_name,omitempty"`
+	// Host is the host of the collector, if that is a worker of the command work which the network still knows.
+	Host string `json:"host,omitempty"`
+	// Stage is the cluster at which a job has failed: Cluster, or a later stage of its chain. Only a failed job has it.
+	Stage string `json:"stage,omitempty"`
 	// Note says why a file that has failed at its consumer has no error text.
 	Note string `json:"note,omitempty"`
 }
@@ -60,6 +64,7 @@ type DeadFilter struct {
 	Spool     string `json:"spool,omitempty"`     // name of the outbox or inbox
 	Collector string `json:"collector,omitempty"` // name or id
 	Cluster   string `json:"cluster,omitempty"`
+	Stage     string `json:"stage,omitempty"` // the cluster at which a job has failed
 	Code      string `json:"code,omitempty"`
 	Name      string `json:"name,omitempty"` // a glob pattern such as `*.json`, in the syntax of Go's path.Match
 	// IDs selects exactly these dead letters, and an empty list selects none. It cannot be combined
@@ -124,6 +129,11 @@ func (c *DeadChanged) Fail(id string, err error) {
 	c.Errors[id] = c.Structures.Add(message.Format("%s (%s)", p.Structures.Text(fmt.Sprintf("%.200s", reason)), p.Code))
 }
 
+// IsUnknown reports whether an id has failed because the node has no such dead letter.
+func (c *DeadChanged) IsUnknown(id string) bool {
+	return strings.HasSuffix(c.Errors[id], "("+AdminProblem(ErrNotFound).Code+")")
+}
+
 // Render makes the error messages read as they should on this node.
 func (c *DeadChanged) Render(r Renderer) {
 	ids := make([]string, 0, len(c.Errors))
@@ -146,7 +156,7 @@ func (c *DeadChanged) belowLimit() bool {
 // Check validates the filter.
 func (f DeadFilter) Check() error {
 	if f.IDs != nil && f.hasCriteria() {
-		return Problemf(ErrInvalid, "ids cannot be combined with spool, collector, cluster, code or name")
+		return Problemf(ErrInvalid, "ids cannot be combined with spool, collector, cluster, stage, code or name")
 	}
 	if _, err := path.Match(f.Name, ""); err != nil {
 		return Problemf(ErrInvalid, "name %.100q: %v", f.Name, err)
@@ -156,7 +166,7 @@ func (f DeadFilter) Check() error {
 
 func (f DeadFilter) hasCriteria() bool {
 	selectsQueue := f.Spool != "" || f.Collector != "" || f.Cluster != ""
-	return selectsQueue || f.Code != "" || f.Name != ""
+	return selectsQueue || f.Stage != "" || f.Code != "" || f.Name != ""
 }
 
 // Matcher returns a function that reports whether f selects a dead letter. Lists, counts and
@@ -175,7 +185,8 @@ func (f DeadFilter) Matcher() func(DeadFile) bool {
 		hasName := f.Name == "" || matched
 		isInQueue := is(f.Spool, d.Spool) && is(f.Collector, d.Collector) && is(f.Cluster, d.Cluster)
 		isOldEnough := f.Before.IsZero() || d.At.Before(f.Before)
-		return hasName && isInQueue && isOldEnough && is(f.Code, d.Code)
+		hasFailure := is(f.Code, d.Code) && is(f.Stage, d.Stage)
+		return hasName && isInQueue && isOldEnough && hasFailure
 	}
 }
 

@@ -30,7 +30,7 @@ func TestGeneratedSchemasAreCurrent(t *testing.T) {
 		TableChange{}, SiteReport{}, SiteList{}, Tunnels{}, Parked{}, Reach{}, SiteRecords{},
 		SiteChange{}, SitesChanged{}, GrantList{}, TokenList{}, TokenRequest{}, LoginLink{}, InvitationRequest{}, SiteInvitation{}, CertificateRequest{}, legacyRegistered{}, legacyAddressJSON{},
 		SiteRevocation{}, RevokedSites{}, SiteReplacement{}, ReplacedSite{}, Inheritance{}, FirstDevice{}, SiteAdoption{}, AdoptedSites{},
-		Backup{}, JobList{},
+		Backup{}, JobList{}, StageList{}, StageRequest{},
 	)
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ type InvitationRequest struct {
 	// Valid is the time after which the invitation and its token end. Without it, a site's token renews itself, and an
 	// invitation for workers ends after 365 days.
 	Valid string `json:"valid,omitempty" example:"720h"`
-	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window.
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate, send_window or keep.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters in Collect to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options map[string][]string `json:"options,omitempty"`
@@ -115,6 +115,9 @@ func WorkInvitationOf(name, tokenID string, scopes []string) (_ WorkInvitation, 
 
 // Remedy returns the steps that replace the invitation. They revoke its token, because its successor has the same name.
 func (inv WorkInvitation) Remedy() message.Text {
+	if member := inv.Member(); member != "" {
+		return message.Format("on %s, repeat the command that has started the stage %s", member, inv.Pool)
+	}
 	invite := message.RunOnMember("invite", message.Word(inv.Name)).With("--work", message.Cluster(inv.Pool))
 	if inv.Results != "" {
 		invite = invite.With("--send", message.Cluster(inv.Results))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // Jobs counts the files of an [Account] by their outcomes. A file that an operator has discarded is in no count.
@@ -80,6 +81,8 @@ type JobList struct {
 	Failed  int           `json:"failed"`
 	Done    int           `json:"done"`
 	LeftS   float64       `json:"left_s,omitempty"` // the estimated time until all jobs have ended, if it is known
+	// WaitingIn has the parts of Waiting by the names of the outboxes.
+	WaitingIn map[string]int `json:"waiting_in,omitempty"`
 }
 
 // JobWorker names the inbox at which an outbox has jobs.
@@ -144,10 +147,7 @@ func (s Stage) Plus(other Stage) Stage {
 }
 
 // Outcomes counts how the delivered jobs of one cluster have ended since their outbox was opened.
-type Outcomes struct {
-	Processed, Failed, Discarded uint64
-	Times                        DeliveryTimes // from the claim of each processed file until its sender has learned the outcome
-}
+type Outcomes = spool.Outcomes
 
 // MaxBacklogGaps limits [ClusterBacklog.Gaps].
 const MaxBacklogGaps = 20
@@ -179,6 +179,32 @@ type SiteStages struct {
 	AtLeast    []string       `json:"at_least,omitempty"`   // the clusters whose files are not all counted or routed yet
 	// Held has the held files by cluster, as a URL query such as a=2&b=3. That takes one JSON entry for all clusters.
 	Held string `json:"held,omitempty"`
+	// FailedAt has the failed jobs by the cluster at which they have failed, in the same form.
+	FailedAt string `json:"failed_at,omitempty"`
+}
+
+// WithFailures returns a copy whose FailedAt has the first clusters of counts that fit into a report.
+func (s SiteStages) WithFailures(counts map[string]int) SiteStages {
+	query := url.Values{}
+	for _, cluster := range slices.Sorted(maps.Keys(counts)) {
+		if len(query) < maxSiteQueues && fsm.CheckIdent(cluster) == nil && counts[cluster] > 0 {
+			query.Set(cluster, strconv.Itoa(boundedEntries(counts[cluster])))
+		}
+	}
+	s.FailedAt = query.Encode()
+	return s
+}
+
+// Failures is the inverse of [SiteStages.WithFailures]. It returns nil if there are none.
+func (s SiteStages) Failures() (counts map[string]int) {
+	query, _ := url.ParseQuery(s.FailedAt) // a malformed part counts as 0
+	for cluster := range query {
+		if counts == nil {
+			counts = map[string]int{}
+		}
+		counts[cluster], _ = strconv.Atoi(query.Get(cluster))
+	}
+	return counts
 }
 
 // SiteStagesOf returns the stages of distinct clusters for a report.

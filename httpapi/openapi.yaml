@@ -382,6 +382,7 @@ paths:
         - { name: spool, in: query, schema: { type: string }, description: Name of the outbox }
         - { name: collector, in: query, schema: { type: string }, description: Name or id of the collector at which the files have failed }
         - { name: cluster, in: query, schema: { type: string }, description: Cluster of that collector }
+        - { name: stage, in: query, schema: { type: string }, description: 'Cluster at which the jobs have failed, which may be a later stage' }
         - { name: code, in: query, schema: { type: string }, description: Error code of the dead letters }
         - { name: name, in: query, schema: { type: string }, description: 'A glob pattern for the file name, such as *.json' }
         - { name: after, in: query, schema: { type: string }, description: The field `next` of the previous page }
@@ -438,6 +439,32 @@ paths:
         '200':
           description: The running jobs, and the workers that have not responded. Only the scope admin gets `last_output`
           content: { application/json: { schema: { $ref: '#/components/schemas/JobList' } } }
+        default: { $ref: '#/components/responses/Problem' }
+  /v1/stages:
+    get:
+      operationId: listStages
+      tags: [network]
+      x-right: read
+      summary: List the stages of all pipelines, with the jobs of all members and sites
+      parameters:
+        - { name: timeout, in: query, schema: { type: string, default: 1.5s }, description: 'How long to wait for another node, at most 10s' }
+      responses:
+        '200':
+          description: The stages, and the nodes that have not responded. A site rejects the request
+          content: { application/json: { schema: { $ref: '#/components/schemas/StageList' } } }
+        default: { $ref: '#/components/responses/Problem' }
+    post:
+      operationId: admitStage
+      tags: [tokens]
+      x-right: operate
+      summary: Admit a worker on this member's machine, as `work --from` does
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: '#/components/schemas/StageRequest' } } }
+      responses:
+        '200':
+          description: The secret invitation, which does not expire. A repeated request returns the same token
+          content: { application/json: { schema: { $ref: '#/components/schemas/SiteInvitation' } } }
         default: { $ref: '#/components/responses/Problem' }
   /v1/queues:
     get:
@@ -1419,7 +1446,7 @@ components:
       description: The index of the returned table, or of the first table that includes the change
       schema: { type: integer, format: int64 }
     Relay-Acknowledge: { description: 'Present if the collector has `acknowledge: processed`. The sender can then query the state of the file with the method `RELAY-ASK`, which the Go package `httpapi/transfer` documents', schema: { type: string, example: processed } }
-    Relay-Worker: { description: 'The load of a collector with the option `worker`. An outbox can withdraw its unread files from such a collector with `RELAY-ASK`', schema: { type: string, example: 'unread=12, running=1, finished=340, stopped=0, state=working' } }
+    Relay-Worker: { description: 'The load of a worker. An outbox can recall its unread files from such a collector with `RELAY-ASK`', schema: { type: string, example: 'unread=12, running=1, finished=340, stopped=0, state=working' } }
     Upload-Offset: { description: The number of bytes that the collector has stored, schema: { type: integer, format: int64 } }
     Upload-Complete: { description: '`?1` when the file is published, `?0` otherwise', schema: { type: string, example: '?1' } }
     Upload-Length: { description: 'The size of the whole file, if known', schema: { type: integer, format: int64 } }
@@ -1534,7 +1561,7 @@ components:
         to_go_bytes: { type: integer, format: int64, description: 'an estimate for an outbox that was opened with a large backlog' }
         sent_bytes: { type: integer, format: int64, description: 'the part of `to_go_bytes` that has left in running uploads' }
         bytes_per_s: { type: integer, format: int64, description: 'over the last 30 seconds, before compression; omitted while nothing moves' }
-        left_s: { type: number, description: 'the time that the files to go need at that speed' }
+        left_s: { type: number, description: 'the time that the files to go need at that speed, unless they are jobs' }
         counting: { type: boolean, description: 'Set while the directory may have more entries, because a scan has not ended or cannot see all of them.' }
         jobs: { $ref: '#/components/schemas/Jobs' }
         kept_both: { $ref: '#/components/schemas/KeptBoth' }
@@ -1825,6 +1852,8 @@ components:
         at: { type: string, format: date-time, description: 'when the file became a dead letter, in UTC' }
         output: { type: string, description: 'The last 1000 bytes, at most, that the failed command printed. For a caller without the scope admin it is omitted, and its last line is removed from `reason`.' }
         collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
+        host: { type: string, description: 'The host of the collector, if that is a worker of the command work which the network still knows.' }
+        stage: { type: string, description: 'The cluster at which a job has failed: `cluster`, or a later stage of its chain. Only a failed job has it.' }
         note: { type: string, description: 'Says why a file that has failed at its consumer has no error text.' }
     DeadFilter:
       description: 'Selects the dead letters that match all fields that are set. An empty filter selects all dead letters.'
@@ -1833,6 +1862,7 @@ components:
         spool: { type: string, description: 'name of the outbox or inbox' }
         collector: { type: string, description: 'name or id' }
         cluster: { type: string }
+        stage: { type: string, description: 'the cluster at which a job has failed' }
         code: { type: string }
         name: { type: string, description: 'a glob pattern such as `*.json`, in the syntax of Go''s path.Match' }
         ids: { type: array, items: { type: string }, description: 'Selects exactly these dead letters, and an empty list selects none. It cannot be combined with the other criteria. The field `before` is ignored, because a file gets a new id when it becomes a dead letter again.' }
@@ -1993,6 +2023,14 @@ components:
       properties:
         last_line: { type: string, description: 'The last line that the command printed. It may quote the file, so it needs the scope admin.' }
         log_command: { type: string, description: 'Shows the log on the inbox''s machine. It is set if ''each'' runs in the packaged unit.' }
+    FailedJobs:
+      description: 'Counts the failed jobs of one sender.'
+      type: object
+      required: [node, jobs]
+      properties:
+        node: { type: string, description: 'the name of a member or a site' }
+        site: { type: boolean }
+        jobs: { type: integer }
     Fetcher:
       description: 'The state of one ''bucket-relay fetch'', as of a few seconds ago.'
       type: object
@@ -2152,6 +2190,9 @@ components:
         state: { type: string, description: 'ok, behind, failing or stopped' }
         urgent: { type: boolean, description: 'Set if the age of the files raises alarms: the inbox has the option worker, or ''each'' is blocked, hangs or has stopped unexpectedly. Otherwise the files may be meant to wait, as for a scheduled run.' }
         files_per_s: { type: number, description: 'The number of files that were finished per second, over the last minute.' }
+        running: { type: integer, description: 'How many of the files are running, and `slots` is the most that can. A site reports neither to the members.' }
+        slots: { type: integer }
+        program: { type: string, description: 'The name of the command''s program, without its directory and its arguments.' }
         outbox: { type: string, description: 'The name of the outbox of the same node that ''each'' publishes in, if there is one.' }
         dropped: { type: integer, format: int64, description: 'Counts the files whose command has succeeded without output, since ''each'' began to serve the inbox. A site does not report it to the members.' }
     Inheritance:
@@ -2179,7 +2220,7 @@ components:
         collect: { type: array, items: { type: string }, description: 'clusters that get an inbox' }
         work: { type: string, description: 'Invites any number of workers that take their jobs from this cluster, which is created if needed. Send may name one cluster for their results. Work excludes `collect`, `replace` and all options.' }
         valid: { type: string, example: '720h', description: 'The time after which the invitation and its token end. Without it, a site''s token renews itself, and an invitation for workers ends after 365 days.' }
-        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate, send_window or keep.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters in `collect` to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         servers: { type: array, items: { type: string }, description: 'Has the addresses at which the site reaches members: host, host:port or https URL. The default is the advertised addresses of two members, or of all voters for workers.' }
         dry_run: { type: boolean, description: 'check the request without creating a token' }
@@ -2196,6 +2237,7 @@ components:
         failed: { type: integer }
         done: { type: integer }
         left_s: { type: number, description: 'the estimated time until all jobs have ended, if it is known' }
+        waiting_in: { type: object, additionalProperties: { type: integer }, description: 'Has the parts of `waiting` by the names of the outboxes.' }
     Jobs:
       description: 'Counts the files of an `Account` by their outcomes. A file that an operator has discarded is in no count.'
       type: object
@@ -2674,8 +2716,9 @@ components:
         spool: { type: string, description: 'the outbox; the default is every outbox that has an archive or a copied directory' }
         since: { type: string, format: date-time, description: 'And `until` select files by the time at which they entered the archive.' }
         until: { type: string, format: date-time, description: 'exclusive; the default is now' }
-        match: { type: string, description: 'a pattern for the original name, such as `*.csv`' }
-        discarded: { type: boolean, description: 'Selects only the files of copied directories that were cancelled, or removed from a queue or from the dead letters.' }
+        match: { type: string, description: 'Has patterns for the original name, one on each line, as in the setting match: `*.csv`, `Shows/`.' }
+        unfinished: { type: boolean, description: 'Selects only the files whose last job or delivery was cancelled, dropped or removed.' }
+        omits_skipped: { type: boolean, description: 'Leaves out the files that --skip-existing has withheld. A site without remote_admin sets it for every request through its tunnel.' }
         to: { type: string, description: 'The only collector that gets the files, by its name or id. It gets the files that the rules send to its cluster. If `to` is empty, the files are routed like new files.' }
         ignore_rules: { type: boolean, description: 'the collector `to` gets the files of other clusters too' }
         dry_run: { type: boolean, description: 'count the files without sending them' }
@@ -2710,20 +2753,19 @@ components:
         files: { type: integer }
         names: { type: array, items: { type: string }, description: 'the paths of the first 100 in that directory' }
     Retained:
-      description: 'Counts the files that an outbox has delivered to collectors with `acknowledge: processed`, and keeps until they are processed. They are not queued and are never late.'
       type: object
       required: [files, oldest_s]
       properties:
         files: { type: integer }
-        bytes: { type: integer, format: int64, description: 'their total size; a site does not report it' }
-        oldest_s: { type: number, description: 'age of the oldest file in seconds' }
-        failed: { type: integer, description: 'how many of the files are dead letters at a collector' }
-        failed_name: { type: string, description: 'The name of one failed file, `failed_reason` says why it failed, and `remedy` says what an operator can do. They are set only for a queue or target.' }
+        bytes: { type: integer, format: int64 }
+        oldest_s: { type: number }
+        failed: { type: integer }
+        failed_name: { type: string }
         failed_reason: { type: string }
         remedy: { type: string }
-        at_stand_ins: { type: integer, description: 'How many of the files are at other collectors after a fail-over or a move, and `stand_ins` names those collectors in a phrase. They are set only for a queue or target.' }
+        at_stand_ins: { type: integer }
         stand_ins: { type: string }
-        at_workers: { type: boolean, description: 'Reports that those collectors include a worker. Files move between workers without any failure.' }
+        at_workers: { type: boolean }
     RevokedSite:
       description: 'Describes a site whose tokens were revoked, or would be in a dry run.'
       type: object
@@ -2831,6 +2873,7 @@ components:
         fixed_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps scopes, such as collect:work, to the options that the site''s own configuration decides, with their values. It is omitted if the site has not reported them.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'Has the clusters that the site''s outboxes have queues for, sorted by name.' }
         stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of the site''s outboxes for at most 32 clusters.' }
+        failed_at: { type: object, additionalProperties: { type: integer }, description: 'Counts the site''s failed jobs by the cluster at which they have failed, which may be a later stage.' }
         spools: { type: array, items: { $ref: '#/components/schemas/Spool' }, description: 'Has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.' }
     SiteAdoption:
       description: 'The body of POST /v1/sites/adopt.'
@@ -2858,7 +2901,7 @@ components:
         collect: { type: array, items: { type: string }, description: 'clusters that the sites may collect for from now on' }
         stop_send: { type: array, items: { type: string }, description: 'clusters that they may no longer send to' }
         stop_collect: { type: array, items: { type: string }, description: 'clusters that they may no longer collect for; the options return with the right' }
-        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value restores the default. Semicolons separate several windows.' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate, send_window or keep. An empty value restores the default. Semicolons separate several windows.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options that their inboxes have from now on: by-sender, processed, replace, results or worker.' }
         stop_options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'options that the inboxes no longer have' }
         subdirectories: { type: boolean, description: 'whether outboxes and inboxes include subdirectories' }
@@ -2983,7 +3026,7 @@ components:
       properties:
         send: { type: array, items: { type: string }, description: 'further clusters that the site may send to' }
         collect: { type: array, items: { type: string }, description: 'further clusters that the site may collect for' }
-        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value restores the default.' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate, send_window or keep. An empty value restores the default.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to further options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'Turns the option on. It stays on if the site has it.' }
         valid: { type: string, example: '720h', description: 'Gives the new token a fixed lifetime. Without it, the token keeps a fixed end that the site has not reached yet, and otherwise renews itself.' }
@@ -3018,18 +3061,10 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
-        retained: { $ref: '#/components/schemas/SiteRetained' }
+        retained: { $ref: '#/components/schemas/Retained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
         jobs: { $ref: '#/components/schemas/SiteStages' }
-    SiteRetained:
-      description: 'Counts the retained files in a `SiteReport`.'
-      type: object
-      required: [files, oldest_s]
-      properties:
-        files: { type: integer }
-        oldest_s: { type: integer, format: int64, description: 'age of the oldest file in seconds' }
-        failed: { type: integer, description: 'how many of the files are dead letters at a collector' }
     SiteRevocation:
       description: 'The body of POST /v1/sites/revoke.'
       type: object
@@ -3043,7 +3078,7 @@ components:
       properties:
         send: { type: array, items: { type: string }, description: 'clusters, sorted' }
         collect: { type: array, items: { type: string }, description: 'clusters, sorted' }
-        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window.' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate, send_window or keep.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'its outboxes and inboxes include subdirectories' }
         renews: { type: boolean, description: 'the site gets a new token before its token expires' }
@@ -3078,7 +3113,7 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
-        retained: { $ref: '#/components/schemas/SiteRetained' }
+        retained: { $ref: '#/components/schemas/Retained' }
         path: { type: string, description: 'of the outbox, or of the directory that is copied into it' }
         copied: { type: boolean, description: 'the files stay in that directory' }
         account: { $ref: '#/components/schemas/Account' }
@@ -3093,6 +3128,7 @@ components:
         failed: { type: object, additionalProperties: { type: integer }, description: 'by cluster' }
         at_least: { type: array, items: { type: string }, description: 'the clusters whose files are not all counted or routed yet' }
         held: { type: string, description: 'Has the held files by cluster, as a URL query such as a=2&b=3. That takes one JSON entry for all clusters.' }
+        failed_at: { type: string, description: 'Has the failed jobs by the cluster at which they have failed, in the same form.' }
     SitesChanged:
       description: 'The response to POST /v1/sites/rights.'
       type: object
@@ -3124,6 +3160,7 @@ components:
         oldest_s: { type: number, description: 'age of the oldest queued file in seconds, 0 when none' }
         retained: { $ref: '#/components/schemas/Retained' }
         stages: { type: array, items: { $ref: '#/components/schemas/Stage' }, description: 'Has the jobs of an open outbox for each cluster that its rules can select or that it has files for.' }
+        failed_at: { type: object, additionalProperties: { type: integer }, description: 'Counts the failed jobs of an outbox by the cluster at which they have failed, which may be a later stage.' }
         state: { type: string, description: 'why the spool does not work; empty if it works' }
         targets: { type: array, items: { $ref: '#/components/schemas/Target' }, description: 'outbox: one per collector, sorted by name or else by id' }
         pools: { type: array, items: { $ref: '#/components/schemas/Queue' }, description: 'outbox: the queues with files that wait for any collector of a cluster' }
@@ -3164,6 +3201,46 @@ components:
         failed: { type: integer, description: 'files that are dead letters at their consumers' }
         at_least: { type: boolean, description: 'the sender has files that it has not counted or routed yet' }
         held: { type: integer, description: 'How many of the unfinished files stay unsent because of a pause or a closed send window.' }
+    StageGap:
+      description: 'A node that a `StageList` covers only in part.'
+      type: object
+      required: [node, reason]
+      properties:
+        node: { type: string }
+        reason: { type: string, description: 'a phrase that follows the name, such as "does not respond"' }
+        may_hide_failures: { type: boolean, description: 'Set unless the node is a worker of the command work, which keeps no failed jobs.' }
+    StageJobs:
+      description: 'Describes a stage, which is a cluster with workers.'
+      type: object
+      required: [name, waiting, running, failed, per_minute]
+      properties:
+        name: { type: string }
+        to: { type: array, items: { type: string }, description: 'the clusters of the results' }
+        commands: { type: array, items: { type: string }, description: 'the names of the workers'' programs, without arguments' }
+        workers: { type: array, items: { type: string }, description: 'the hosts of the workers, each once' }
+        waiting: { type: integer, description: 'jobs at their senders, and jobs that a worker has not begun' }
+        running: { type: integer }
+        failed: { type: integer, description: 'Counts the jobs that have failed at this stage, even if they have entered the chain at an earlier one.' }
+        per_minute: { type: number, description: 'jobs that were done in the last minute' }
+        at_least: { type: boolean, description: 'a sender has files that it has not counted yet' }
+        slowest: { type: boolean, description: 'Set for the stage that holds up its chain.' }
+        failed_from: { type: array, items: { $ref: '#/components/schemas/FailedJobs' }, description: 'Has the senders that keep the failed jobs, the one with most first.' }
+    StageList:
+      description: 'The response to GET /v1/stages: the jobs of all members and sites, by the stage at which they are.'
+      type: object
+      required: [stages]
+      properties:
+        stages: { type: array, items: { $ref: '#/components/schemas/StageJobs' }, description: 'chain by chain, in the order in which files pass them' }
+        gaps: { type: array, items: { $ref: '#/components/schemas/StageGap' }, description: 'Names up to 20 nodes whose figures are missing or outdated, and `more_gaps` counts the others.' }
+        more_gaps: { type: integer }
+    StageRequest:
+      description: 'The body of POST /v1/stages, with which a member admits a worker on its own machine.'
+      type: object
+      required: [from]
+      properties:
+        from: { type: string, description: 'the pool of the jobs; it is created if needed' }
+        to: { type: string, description: 'the cluster of the results; a last stage has none' }
+        dry_run: { type: boolean, description: 'Checks the request without creating a token or a pool.' }
     Status:
       description: 'The response to GET /v1/status: the node''s identity and state. Fields that do not apply to its kind of network are empty.'
       type: object
@@ -3275,7 +3352,7 @@ components:
         reason_code: { type: string, description: 'the kind of problem, as in the node''s status' }
         detail: { $ref: '#/components/schemas/ConditionDetail' }
         since_s: { type: integer, format: int64, description: 'seconds since the status became waiting or stuck' }
-        retained: { $ref: '#/components/schemas/SiteRetained' }
+        retained: { $ref: '#/components/schemas/Retained' }
         spools: { type: array, items: { $ref: '#/components/schemas/SiteSpool' }, description: 'Has at most 16 outboxes and inboxes. Those with the worst status come first.' }
         sends: { type: array, items: { $ref: '#/components/schemas/SiteQueue' }, description: 'at most 32' }
         jobs: { $ref: '#/components/schemas/SiteStages' }
@@ -3348,6 +3425,7 @@ components:
         discarded: { type: integer, format: int64 }
         unprotected: { type: string, description: 'Explains why delivered files do not survive the loss of the collector''s machine, although the collector has `acknowledge: processed`. It is usually empty.' }
         collector_name: { type: string, description: 'The cluster and the node, such as `prices on shop-4`. It is omitted if the node''s name is unknown.' }
+        host: { type: string, description: 'The host of a worker of the command work.' }
     Token:
       description: 'The record of a token.'
       type: object
@@ -3378,7 +3456,7 @@ components:
         scopes: { type: array, items: { type: string }, description: 'read, admin, send:CLUSTER or collect:CLUSTER; * is every cluster' }
         valid: { type: string, example: '720h', description: 'the token''s lifetime' }
         site: { type: string, description: 'The name under which a client node with this token appears. It is optional, and excludes the scope admin.' }
-        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate or send_window. It needs `site`.' }
+        send_options: { type: object, additionalProperties: { type: object, additionalProperties: { type: string } }, description: 'Maps clusters to the settings of their outboxes: ordered, rate, send_window or keep. It needs `site`.' }
         renew: { type: boolean, description: 'Lets the site fetch a new token before its token expires. Valid is then the lifetime of each token.' }
         options: { type: object, additionalProperties: { type: array, items: { type: string } }, description: 'Maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.' }
         subdirectories: { type: boolean, description: 'the site''s outboxes and inboxes include subdirectories' }
@@ -3600,5 +3678,8 @@ components:
         state: { type: string, description: 'ok, behind, failing or stopped' }
         urgent: { type: boolean, description: 'Set if the age of the files raises alarms: the inbox has the option worker, or ''each'' is blocked, hangs or has stopped unexpectedly. Otherwise the files may be meant to wait, as for a scheduled run.' }
         files_per_s: { type: number, description: 'The number of files that were finished per second, over the last minute.' }
+        running: { type: integer, description: 'How many of the files are running, and `slots` is the most that can. A site reports neither to the members.' }
+        slots: { type: integer }
+        program: { type: string, description: 'The name of the command''s program, without its directory and its arguments.' }
         outbox: { type: string, description: 'The name of the outbox of the same node that ''each'' publishes in, if there is one.' }
         dropped: { type: integer, format: int64, description: 'Counts the files whose command has succeeded without output, since ''each'' began to serve the inbox. A site does not report it to the members.' }

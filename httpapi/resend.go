@@ -15,11 +15,14 @@ type Resend struct {
 	Spool string `json:"spool,omitempty"` // the outbox; the default is every outbox that has an archive or a copied directory
 	// Since and Until select files by the time at which they entered the archive.
 	Since time.Time `json:"since"`
-	Until time.Time `json:"until,omitzero"`  // exclusive; the default is now
-	Match string    `json:"match,omitempty"` // a pattern for the original name, such as `*.csv`
-	// Discarded selects only the files of copied directories that were cancelled, or removed from a queue or from the dead
-	// letters.
-	Discarded bool `json:"discarded,omitempty"`
+	Until time.Time `json:"until,omitzero"` // exclusive; the default is now
+	// Match has patterns for the original name, one on each line, as in the setting match: `*.csv`, `Shows/`.
+	Match string `json:"match,omitempty"`
+	// Unfinished selects only the files whose last job or delivery was cancelled, dropped or removed.
+	Unfinished bool `json:"unfinished,omitempty"`
+	// OmitsSkipped leaves out the files that --skip-existing has withheld. A site without remote_admin sets it for every
+	// request through its tunnel.
+	OmitsSkipped bool `json:"omits_skipped,omitempty"`
 	// To is the only collector that gets the files, by its name or id. It gets the files
 	// that the rules send to its cluster. If To is empty, the files are routed like new files.
 	To          string `json:"to,omitempty"`
@@ -71,8 +74,23 @@ func (r Resend) Check() error {
 	case r.IgnoreRules && r.To == "":
 		return errors.New("the rules can be ignored only if a collector is given")
 	}
-	if _, err := spool.ParsePattern(r.Match); err != nil {
+	if _, err := r.Patterns(); err != nil {
 		return err
 	}
 	return checkPeriod(r.Since, r.Until)
+}
+
+// Patterns parses Match. An empty list selects every file.
+func (r Resend) Patterns() (all spool.Patterns, _ error) {
+	for text := range strings.Lines(r.Match) {
+		if text = strings.TrimRight(text, "\r\n"); text == "" {
+			return nil, errors.New("a pattern is empty")
+		}
+		pattern, err := spool.ParseSelector(text)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, pattern)
+	}
+	return all, nil
 }

@@ -1,43 +1,13 @@
 package httpapi
 
-import "time"
+import (
+	"math"
 
-// Retained counts the files that an outbox has delivered to collectors with `acknowledge: processed`, and
-// keeps until they are processed. They are not queued and are never late.
-type Retained struct {
-	Files   int     `json:"files"`
-	Bytes   int64   `json:"bytes,omitempty"`  // their total size; a site does not report it
-	OldestS float64 `json:"oldest_s"`         // age of the oldest file in seconds
-	Failed  int     `json:"failed,omitempty"` // how many of the files are dead letters at a collector
-	// FailedName is the name of one failed file, FailedReason says why it failed, and Remedy says what an
-	// operator can do. They are set only for a queue or target.
-	FailedName   string `json:"failed_name,omitempty"`
-	FailedReason string `json:"failed_reason,omitempty"`
-	Remedy       string `json:"remedy,omitempty"`
-	// AtStandIns is how many of the files are at other collectors after a fail-over or a move, and StandIns names those
-	// collectors in a phrase. They are set only for a queue or target.
-	AtStandIns int    `json:"at_stand_ins,omitempty"`
-	StandIns   string `json:"stand_ins,omitempty"`
-	// AtWorkers reports that those collectors include a worker. Files move between workers without any failure.
-	AtWorkers bool `json:"at_workers,omitempty"`
-}
+	"github.com/bucket-relay/bucket-relay/spool"
+)
 
-// Plus returns the total of two counts. It keeps the first description of a failed file.
-func (r Retained) Plus(other Retained) Retained {
-	example := other
-	if r.Failed > 0 {
-		example = r
-	}
-	return Retained{
-		Files:        r.Files + other.Files,
-		Bytes:        r.Bytes + other.Bytes,
-		OldestS:      max(r.OldestS, other.OldestS),
-		Failed:       r.Failed + other.Failed,
-		FailedName:   example.FailedName,
-		FailedReason: example.FailedReason,
-		Remedy:       example.Remedy,
-	}
-}
+// Retained counts the files that an outbox keeps until they are processed.
+type Retained = spool.Retained
 
 // Unprotected counts the files that an inbox with `acknowledge: processed` has published since it was
 // opened, and that no sender retains. They do not survive the loss of the inbox.
@@ -46,25 +16,11 @@ type Unprotected struct {
 	Senders []string `json:"senders,omitempty"` // the names of at most 5 of their senders, sorted
 }
 
-// SiteRetained counts the retained files in a [SiteReport].
-type SiteRetained struct {
-	Files   int   `json:"files"`
-	OldestS int64 `json:"oldest_s"`         // age of the oldest file in seconds
-	Failed  int   `json:"failed,omitempty"` // how many of the files are dead letters at a collector
-}
-
-// After returns the counts as they are when the given time has passed since the report.
-func (r SiteRetained) After(elapsed time.Duration) Retained {
-	if r.Files == 0 {
+// boundedRetained returns the part of the counts that a [SiteReport] has. Version 0.12.0 reads only whole seconds.
+func boundedRetained(r Retained) Retained {
+	if r.Files <= 0 {
 		return Retained{}
 	}
-	return Retained{Files: r.Files, OldestS: float64(r.OldestS) + max(0, elapsed.Seconds()), Failed: r.Failed}
-}
-
-func (r SiteRetained) bounded() SiteRetained {
-	if r.Files <= 0 {
-		return SiteRetained{}
-	}
 	files := min(r.Files, maxSiteFiles)
-	return SiteRetained{Files: files, OldestS: min(max(r.OldestS, 0), maxSiteAgeS), Failed: min(max(r.Failed, 0), files)}
+	return Retained{Files: files, OldestS: math.Floor(min(max(r.OldestS, 0), maxSiteAgeS)), Failed: min(max(r.Failed, 0), files)}
 }

@@ -48,7 +48,7 @@ type SiteInbox struct {
 type SiteReplacement struct {
 	Send    []string `json:"send,omitempty"`    // further clusters that the site may send to
 	Collect []string `json:"collect,omitempty"` // further clusters that the site may collect for
-	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate, send_window or keep. An empty value
 	// restores the default.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters to further options of their inboxes: by-sender, processed, replace, results or worker.

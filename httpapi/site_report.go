@@ -90,8 +90,9 @@ type SiteState struct {
 	Code    spool.Code      `json:"reason_code,omitempty"` // the kind of problem, as in the node's status
 	Detail  *message.Detail `json:"detail,omitempty"`
 	SinceS  int64           `json:"since_s,omitempty"` // seconds since the status became waiting or stuck
-	// Retained is omitted while all retained files are younger than 2 minutes and none has failed.
-	Retained SiteRetained `json:"retained,omitzero"`
+	// Retained is omitted while all retained files are younger than 2 minutes and none has failed. It has only the
+	// counts, and the age in whole seconds.
+	Retained Retained `json:"retained,omitzero"`
 }
 
 // SiteSpool is an outbox or inbox in a [SiteReport].
@@ -124,7 +125,7 @@ func (r SiteReport) Bounded() SiteReport {
 	out.Windows = r.Windows
 	out.FixedOptions = boundedFixedOptions(r.FixedOptions)
 	out.Reach = r.Reach.bounded()
-	out.Jobs = SiteStagesOf(boundedStages(r.Jobs.List()))
+	out.Jobs = SiteStagesOf(boundedStages(r.Jobs.List())).WithFailures(r.Jobs.Failures())
 	for _, id := range r.UnlistedRevocations {
 		if len(out.UnlistedRevocations) < MaxUnlistedRevocations && fsm.CheckIdent(id) == nil {
 			out.UnlistedRevocations = append(out.UnlistedRevocations, id)
@@ -176,7 +177,7 @@ func (s SiteState) bounded() SiteState {
 	s.Remedy = boundedText(s.Remedy, maxSiteText)
 	s.Code = spool.Code(boundedText(string(s.Code), maxSiteName))
 	s.Detail = BoundedDetail(s.Detail)
-	s.Retained = s.Retained.bounded()
+	s.Retained = boundedRetained(s.Retained)
 	return s
 }
 

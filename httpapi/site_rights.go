@@ -16,7 +16,7 @@ import (
 type SiteRights struct {
 	Send    []string `json:"send,omitempty"`    // clusters, sorted
 	Collect []string `json:"collect,omitempty"` // clusters, sorted
-	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window.
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate, send_window or keep.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters to the options of their inboxes: by-sender, processed, replace, results or worker.
 	Options        map[string][]string `json:"options,omitempty"`
@@ -78,7 +78,7 @@ type SiteChange struct {
 	Collect     []string `json:"collect,omitempty"`      // clusters that the sites may collect for from now on
 	StopSend    []string `json:"stop_send,omitempty"`    // clusters that they may no longer send to
 	StopCollect []string `json:"stop_collect,omitempty"` // clusters that they may no longer collect for; the options return with the right
-	// SendOptions maps clusters to the settings of their outboxes: ordered, rate or send_window. An empty value
+	// SendOptions maps clusters to the settings of their outboxes: ordered, rate, send_window or keep. An empty value
 	// restores the default. Semicolons separate several windows.
 	SendOptions map[string]map[string]string `json:"send_options,omitempty"`
 	// Options maps clusters to the options that their inboxes have from now on: by-sender, processed, replace, results or worker.

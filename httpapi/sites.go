@@ -108,6 +108,8 @@ type Site struct {
 	Sends []SiteQueue `json:"sends,omitempty"`
 	// Stages has the jobs of the site's outboxes for at most 32 clusters.
 	Stages []Stage `json:"stages,omitempty"`
+	// FailedAt counts the site's failed jobs by the cluster at which they have failed, which may be a later stage.
+	FailedAt map[string]int `json:"failed_at,omitempty"`
 	// Spools has the name, kind, counts and condition of at most 16 outboxes and inboxes, and the accounts of the outboxes.
 	Spools []Spool `json:"spools,omitempty"`
 }

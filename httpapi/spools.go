@@ -47,6 +47,8 @@ type Spool struct {
 	Retained Retained `json:"retained,omitzero"`
 	// Stages has the jobs of an open outbox for each cluster that its rules can select or that it has files for.
 	Stages []Stage `json:"stages,omitempty"`
+	// FailedAt counts the failed jobs of an outbox by the cluster at which they have failed, which may be a later stage.
+	FailedAt map[string]int `json:"failed_at,omitempty"`
 
 	State    string    `json:"state,omitempty"`    // why the spool does not work; empty if it works
 	Targets  []Target  `json:"targets"`            // outbox: one per collector, sorted by name or else by id
@@ -137,6 +139,8 @@ type Target struct {
 	Unprotected string `json:"unprotected,omitempty"`
 	// CollectorName is the cluster and the node, such as `prices on shop-4`. It is omitted if the node's name is unknown.
 	CollectorName string `json:"collector_name,omitempty"`
+	// Host is the host of a worker of the command work.
+	Host string `json:"host,omitempty"`
 }
 
 // Waiting counts the files that remain in an outbox for the same reason. Files that the filter

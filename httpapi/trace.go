@@ -18,7 +18,7 @@ const (
 	StepDelivered = "delivered" // a collector returned a receipt
 	StepReceived  = "received"  // it was published in an inbox
 	StepMoved     = "moved"     // to the queue or worker To
-	StepWithdrawn = "withdrawn" // from a worker's inbox, because another worker has it
+	StepWithdrawn = "withdrawn" // from a worker's inbox, because its sender has recalled it
 	StepSetAside  = "set-aside" // it became a dead letter
 	StepRetried   = "retried"
 	StepRemoved   = "removed"  // by an operator

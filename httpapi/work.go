@@ -27,12 +27,20 @@ type Work struct {
 	Urgent bool `json:"urgent,omitempty"`
 	// FilesPerS is the number of files that were finished per second, over the last minute.
 	FilesPerS float64 `json:"files_per_s,omitempty"`
+	// Running is how many of the files are running, and Slots is the most that can. A site reports neither to the members.
+	Running int `json:"running,omitempty"`
+	Slots   int `json:"slots,omitempty"`
+	// Program is the name of the command's program, without its directory and its arguments.
+	Program string `json:"program,omitempty"`
 	// Outbox is the name of the outbox of the same node that 'each' publishes in, if there is one.
 	Outbox string `json:"outbox,omitempty"`
 	// Dropped counts the files whose command has succeeded without output, since 'each' began to serve the inbox. A site
 	// does not report it to the members.
 	Dropped int64 `json:"dropped,omitempty"`
 }
+
+// KnowsRunning reports whether Running is known. It is not for a consumer other than 'each', or in the report of a site.
+func (w Work) KnowsRunning() bool { return w.Slots > 0 || w.State == WorkStopped || w.Files == 0 }
 
 // InboxWork is the [Work] of one inbox in a network.
 type InboxWork struct {
@@ -74,6 +82,7 @@ func (w *Work) bounded() *Work {
 		State:     WorkState(boundedText(string(w.State), maxSiteName)),
 		FilesPerS: min(max(w.FilesPerS, 0), maxSiteFiles),
 		Outbox:    boundedText(w.Outbox, maxSiteName),
+		Program:   boundedText(w.Program, maxSiteName),
 		Urgent:    w.Urgent,
 	}
 }

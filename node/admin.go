@@ -55,7 +55,7 @@ func (n *Node) openAdmin(ctx context.Context) error {
 		Reject:         legacy.Reject,
 		Names:          adminNames{n},
 		LoadZone:       sendwindow.LoadZone,
-		Page:           page.New(page.Config{Network: n.overview, Table: n.Table, Authorize: authorize}),
+		Page:           page.New(page.Config{Network: n.overview, Stages: n.overview.StagesForPage, Table: n.Table, Authorize: authorize}),
 		ResolveSession: sessions.Resolve,
 		Logger:         n.log.With("component", "admin"),
 	}, slices.Concat(n.localHandlers(), n.networkHandlers(), []admin.Handlers{sessions.Handlers()})...)), n.log)
@@ -125,14 +125,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 		Runs:          n.network.Runs(),
 		Backlog:       backlog,
 	})
-	scraped := &metrics.Collector{
-		Status:   n.reporter.Status,
-		Problems: n.reporter.Problems,
-		Spools:   n.reporter.Spools,
-		Queues:   n.reporter.Queues,
-		Network:  n.network.NetworkNumbers,
-	}
-	scraped.AllowsSilence = n.reporter.AllowsSilence
+	scraped := &metrics.Collector{Report: n.reporter.Report, Network: n.network.NetworkNumbers, AllowsSilence: n.reporter.AllowsSilence}
 	var sites, backups admin.Handlers
 	if !static {
 		backups = n.backups.Handlers()
@@ -142,7 +135,7 @@ func (n *Node) networkHandlers() []admin.Handlers {
 	return []admin.Handlers{
 		table.Handlers(), n.network.Handlers(), sites, backups, n.expected.Handlers(), n.notifier.Handlers(),
 		n.gateway.Handlers(n.network.Runs().BeginTunnel), n.access.Tokens().Handlers(),
-		access.Invitations{Tokens: n.access.Tokens(), Network: n.network, ReplaceSite: n.replaceSite}.Handlers(),
+		access.Invitations{Name: n.cfg.Name, Tokens: n.access.Tokens(), Network: n.network, ReplaceSite: n.replaceSite}.Handlers(),
 		legacy.Handlers(n.network, static), {"GET /metrics": admin.FromHTTP(scraped.Handler())},
 	}
 }

@@ -79,6 +79,7 @@ var requestsByName = []namedRequest{
 var statedIDs = []string{
 	"PUT /v1/clusters/{name}/collectors/{id} node", "PUT /v1/clusters/{name}/collectors/{id} node_name",
 	"PUT /v1/clusters/{name}/collectors/{id} collector_name", "GET /v1/clusters site", "POST /v1/tokens site",
+	"POST /v1/stages from", "POST /v1/stages to", // clusters
 }
 
 // selectsByName reports whether an input is a collector, a queue or a node, judging by its name.

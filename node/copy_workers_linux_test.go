@@ -2,8 +2,6 @@ package node
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -17,10 +15,7 @@ import (
 func newCopyingPool(t *testing.T, jobTimes ...time.Duration) *pool {
 	p := newPool(t, 1, jobTimes...)
 	s := p.senders[0]
-	s.stop()
-	p.must(os.RemoveAll(filepath.Join(s.dir, "out", ".relay")))
-	s.editSettings(`spool: out, nexthop: '"work"'`, "copy: out, copy_buffer: 1MiB, nexthop: [ { match: '', cluster: work } ]")
-	s.start()
+	s.setSource(`spool: out, nexthop: '"work"'`, "copy: out, copy_buffer: 1MiB")
 	return p
 }
 

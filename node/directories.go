@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
@@ -70,6 +71,9 @@ func (n *Node) saveMounts() {
 
 // checkDirectory returns why a configured directory must not be opened. See [config.LoadForStart].
 func (n *Node) checkDirectory(path string) error { return n.config().CheckDirectory(path) }
+
+// modeOf returns the mode of a cluster, or "" if the table lacks the cluster.
+func (n *Node) modeOf(cluster fsm.ClusterName) fsm.Mode { return n.Table().Clusters[cluster].Mode }
 
 // isInbox reports whether a directory is configured as an inbox.
 func (n *Node) isInbox(path string) bool {

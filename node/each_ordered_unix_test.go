@@ -10,13 +10,16 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
 func TestNodeNamesTheFileInFrontOfABlockedKey(t *testing.T) {
-	n, in := mustOpenForEach(t)
-	for _, name := range []string{".relay/" + spool.NumberedFlag, "000000000001.17-created", "000000000002.17-cancelled"} {
+	cfg := relayConfig(t, t.TempDir(), "[ { match: '', cluster: c } ]")
+	cfg.Collectors[0].Numbered = true
+	n := mustOpen(t, cfg)
+	awaitCondition(t, n, httpapi.KindInbox, "ok", "", "")
+	in := cfg.Collectors[0].Spool
+	for _, name := range []string{"000000000001.17-created", "000000000002.17-cancelled"} {
 		nodetest.MustWrite(t, filepath.Join(in, name), "")
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -32,7 +35,7 @@ func TestNodeNamesTheFileInFrontOfABlockedKey(t *testing.T) {
 	const behind = "behind 000000000001.17-created, which is a dead letter"
 	nodetest.Eventually(t, "a blocked key", func() (bool, string) {
 		n.inboxes.Check(t.Context())
-		return n.inboxes.Statuses()[0].Each.Order.Dead.Files == 1, ""
+		return n.inboxes.Statuses()[0].Consumer.Order.Dead.Files == 1, ""
 	})
 	awaitCondition(t, n, httpapi.KindInbox, "stuck", `ordering key "17" `+behind, "dead rm")
 	if s := mustTrace(t, n, "000000000002.17-cancelled", httpapi.StepUnread).Steps[0]; !strings.Contains(s.Reason, behind) {

@@ -181,27 +181,25 @@ func (w *farmWorker) awaitJobs(what string, isReached func(receiving.Jobs) bool)
 	}
 }
 
-// A sender withdraws a job before it verifies its own copy. For a large job, that takes as long as this cut.
-func TestStoppingWorkerKeepsAWithdrawnJobUntilItsSenderConfirms(t *testing.T) {
+func TestStoppingWorkerKeepsAJobThatIsDamagedAtItsSender(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		f := newFarm(t, "hub")
 		w := f.startWorkers("laptop")[0]
 		f.submit(2)
 		w.awaitJobs("waiting", func(jobs receiving.Jobs) bool { return jobs.Unfinished == 2 })
-		f.Host("laptop").SetDelay(100 * time.Millisecond)
 		w.stopEach()
-		f.must(w.Worker().SetDraining(t.Context(), true))
-		w.awaitJobs("withdrawn", func(jobs receiving.Jobs) bool { return jobs.Withdrawn > 0 })
-		f.Isolate("laptop")
-		if err := w.Worker().CheckDisposable(t.Context()); !errors.Is(err, ErrOnlyCopies) {
-			t.Errorf("during the withdrawal: %v", err)
+		time.Sleep(time.Second)
+		for _, path := range f.hub.files("*/.relay/queues/*/*") {
+			nodetest.MustWrite(t, path, "damaged")
 		}
-
-		time.AfterFunc(reportTime+5*time.Second, f.Heal)
-		f.must(w.Worker().Settle(t.Context(), time.Now().Add(2*time.Minute)))
-		if err := w.Worker().CheckDisposable(t.Context()); err != nil {
-			t.Errorf("after the stop: %v", err)
+		f.must(w.Worker().SetDraining(t.Context(), true))
+		w.awaitJobs("unverified", func(jobs receiving.Jobs) bool { return jobs.Unverified > 0 })
+		if err := w.Worker().Settle(t.Context(), time.Now().Add(time.Minute)); err == nil {
+			t.Error("the worker has settled")
+		}
+		if err := w.Worker().CheckDisposable(t.Context()); !errors.Is(err, ErrOnlyCopies) {
+			t.Errorf("got %v", err)
 		}
 	})
 }

@@ -112,6 +112,8 @@ type Environment struct {
 	Poller  intake.Poller // decides when the outboxes read their file system events
 	// SyncDelay, if not nil, returns how much longer each sync of raft's store takes. It must be safe for concurrent use.
 	SyncDelay func() time.Duration
+	// Syncs, if not nil, applies to all inboxes and outboxes. Only the command work sets it.
+	Syncs *disk.Deferral
 	// Level, if not 0, is the feature level that the node states, as if it ran another release.
 	Level int
 }
@@ -176,11 +178,7 @@ func (env Environment) Open(ctx context.Context, cfg config.Config, version stri
 		n.loops.Go(n.rightsLoop)
 	}
 	n.loops.Go(n.outboxes.SweepLoop)
-	if results := n.outboxes.Results; results != nil {
-		n.loops.Go(func() { results.Loop(n.life) })
-	} else {
-		n.loops.Go(func() { n.outboxes.FailRejectedLoop(n.life, n.inboxes) })
-	}
+	n.loops.Go(func() { n.outboxes.Results.Loop(n.life) })
 	n.state.SetPhase(status.Running)
 	n.log.Info("ready", "name", cfg.Name, "node", n.id.Get().NodeID, "http", n.Addr(), "version", version)
 	return n, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
 	"github.com/bucket-relay/bucket-relay/httpapi/dial/proxy"
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/history"
@@ -31,6 +32,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/safepath"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // openParts creates and locks the data directory and increments the start count. It then constructs
@@ -187,9 +189,14 @@ func (n *Node) newInboxes() (err error) {
 		Cache:          n.cache,
 		DropResults:    n.dropResults,
 		HeldJobs:       n.heldJobs,
+		Syncs:          n.env.Syncs,
 		Pause:          func(id fsm.CollectorID) (httpapi.Pause, bool) { return n.outboxes.CollectorPause(id) },
+		Mode:           n.modeOf,
+		Reopened:       func() { n.outboxes.Router.CollectorOpened() },
 
-		AreResultsReplaced: func(ctx context.Context, dir string) bool { return n.outboxes.AreResultsReplaced(ctx, dir) },
+		ReplacementBehind: func(ctx context.Context, dir string) transfer.Replacement {
+			return n.outboxes.ReplacementBehind(ctx, dir)
+		},
 	})
 	return err
 }
@@ -215,10 +222,12 @@ func (n *Node) newOutboxes() (err error) {
 		MaySend:        n.access.MaySend,
 		Remedies:       n.cfg.TokenRemedies(),
 		Catalog:        n.catalog,
+		NewRender:      func() func(message.Text) string { return n.viewer().View().Text },
 		RetainingHere:  n.inboxes.AcknowledgingProcessed,
 		CheckDirectory: n.checkDirectory,
 		IsInbox:        n.isInbox,
 		Poller:         n.env.Poller,
+		Syncs:          n.env.Syncs,
 		HasCollector:   n.inboxes.Has,
 		Generation:     func() uint64 { return n.id.Get().NetworkGeneration },
 		IsFirstStart:   n.isFirstStart,
@@ -240,7 +249,7 @@ func (n *Node) connectReporting() {
 		Sources:        []deadletter.Source{n.outboxes, n.inboxes},
 		History:        n.history,
 		CollectorNames: n.collectorNames,
-		CountAtWorkers: n.outboxes.CountFailed,
+		CountAtWorkers: n.outboxes.AwaitFailed,
 	})
 	n.notifier = notify.New(notify.Config{
 		Node:    name,
@@ -300,6 +309,7 @@ func (n *Node) connectReporting() {
 		Activity:         n.activity.Activity,
 		Viewer:           n.viewer(),
 		FailedCommand:    n.inboxes.FailedCommand,
+		InvitedPools:     n.network.InvitedPools,
 	})
 }
 

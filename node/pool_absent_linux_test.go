@@ -41,6 +41,7 @@ func (r *resident) setSource(old, source string) {
 	r.world.must(os.MkdirAll(filepath.Join(r.dir, "archive"), 0o750))
 	r.editSettings(old, source+", nexthop: [ { match: '', cluster: work } ]")
 	r.start()
+	time.Sleep(time.Second) // a file that the first scan finds counts as an existing file
 }
 
 // operatorClient returns a client for a member, or for a node of a static network.

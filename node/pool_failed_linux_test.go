@@ -77,7 +77,7 @@ func (p *pool) wantChanged(done httpapi.DeadChanged, err error, files, notes int
 
 func TestSenderListsRetriesAndRemovesItsFailedJobs(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"worker: true", "acknowledge: processed"} {
+	for _, option := range []string{"worker: true", "acknowledge: processed, worker: false"} {
 		t.Run(option, func(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, func(t *testing.T) {
@@ -175,7 +175,7 @@ func TestFailedJobOfOrderedOutboxReleasesTheFilesBehindIt(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		p := newPool(t, 1, 0)
-		p.setOption("acknowledge: processed")
+		p.setOption("acknowledge: processed, worker: false")
 		s := p.senders[0]
 		s.stop()
 		s.editSettings("spool: out,", "spool: out, ordered: true,")

@@ -63,7 +63,7 @@ func TestJobsAreListedInTwoSecondsAlthoughAWorkerHangs(t *testing.T) {
 		if took := time.Since(began); took >= 2*time.Second || len(list.Running) != workers-1 || list.Waiting != 5 {
 			t.Errorf("after %s, %d jobs are running and %d are waiting", took, len(list.Running), list.Waiting)
 		}
-		if u := list.Unknown; len(u) != 1 || u[0].Worker != "w7" || u[0].Jobs != 1 || u[0].Reason != "does not respond within 1.5s" {
+		if u := list.Unknown; len(u) != 1 || u[0].Worker != "w7" || u[0].Jobs != 1 || !strings.HasPrefix(u[0].Reason, "does not respond") {
 			t.Errorf("the unknown jobs are %+v", u)
 		}
 		p.Heal()
@@ -84,7 +84,7 @@ func TestJobsWaitForThePoolsFirstWorker(t *testing.T) {
 
 func TestWaitShowsTheFirstFailedAttemptAtOnce(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"worker: true, max_unfinished: auto", "worker: true", "acknowledge: processed"} {
+	for _, option := range []string{"worker: true, max_unfinished: auto", "worker: true", "acknowledge: processed, worker: false"} {
 		simnet.Run(t, option, func(t *testing.T) {
 			p := newPool(t, 1, -2*time.Second)
 			p.setOption(option)
@@ -125,7 +125,7 @@ func TestWaitShowsAJobThatHasJustFailed(t *testing.T) {
 
 func TestCancelEndsTheRunningAttempts(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"worker: true", "acknowledge: processed"} {
+	for _, option := range []string{"worker: true", "acknowledge: processed, worker: false"} {
 		simnet.Run(t, option, func(t *testing.T) {
 			p := newPool(t, 1, time.Minute)
 			p.setOption(option)

@@ -213,7 +213,7 @@ func (r jobRun) isFlagged() bool { return spool.PossibleDuplicate(r.tag) }
 func (p *pool) moves() (n int) {
 	for _, s := range p.senders {
 		if s.Node != nil {
-			n += int(s.outboxes.Statuses()[0].Totals.Moved)
+			n += int(s.outboxes.Statuses()[0].Outbox.Moved)
 		}
 	}
 	return n

@@ -38,8 +38,9 @@ func TestJobsOfADepartedWorkerWaitUnassignedAndItsQueueDisappears(t *testing.T) 
 		}
 		time.Sleep(2 * time.Minute)
 		status := s.outboxes.Statuses()[0]
-		if left := s.files("out/.relay/*/work@w1"); len(left) > 0 || len(status.Queues) != 2 || status.Totals.Delivered != 4 {
-			t.Errorf("left: %v, queues: %d, delivered: %d", left, len(status.Queues), status.Totals.Delivered)
+		delivered, _, _ := status.Outbox.Times.Cumulative()
+		if left := s.files("out/.relay/*/work@w1"); len(left) > 0 || len(status.Queues) != 2 || delivered != 4 {
+			t.Errorf("left: %v, queues: %d, delivered: %d", left, len(status.Queues), delivered)
 		}
 
 		p.workers[1].unlist()

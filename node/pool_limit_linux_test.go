@@ -104,7 +104,7 @@ func TestLimitLeavesFilesUnassignedAtTheSenders(t *testing.T) {
 				}
 				p.wantCalmSenders()
 				for _, s := range p.senders {
-					if failures := s.outboxes.Statuses()[0].Totals.Failures; len(failures) > 0 {
+					if failures := s.outboxes.Statuses()[0].Outbox.Failures; len(failures) > 0 {
 						t.Errorf("%s counts failures: %v", s.name, failures)
 					}
 				}
@@ -142,17 +142,16 @@ func TestLimitedPoolRefillsPromptly(t *testing.T) {
 func TestAutomaticLimitKeepsUpWithTinyJobs(t *testing.T) {
 	const jobs = 1000
 	took := map[string]time.Duration{}
-	for _, option := range []string{"worker: true", "worker: true, max_unfinished: auto"} {
+	for _, limit := range []string{"10000", "auto"} {
 		simnet.Test(t, func(t *testing.T) {
-			p := newPool(t, 1, 5*time.Millisecond, 5*time.Millisecond)
-			p.setOption(option)
+			p := newLimitedPool(t, limit, 1, 5*time.Millisecond, 5*time.Millisecond)
 			began := time.Now()
 			p.submit(jobs)
 			p.awaitFinished(jobs, time.Minute)
-			took[option] = time.Since(began)
+			took[limit] = time.Since(began)
 		})
 	}
-	if rate := took["worker: true"].Seconds() / took["worker: true, max_unfinished: auto"].Seconds(); rate < 0.8 {
+	if rate := took["10000"].Seconds() / took["auto"].Seconds(); rate < 0.9 {
 		t.Errorf("the limit leaves %.2f of the rate: %v", rate, took)
 	}
 }
@@ -180,15 +179,17 @@ func TestLimitedWorkerServesAnOrderedOutbox(t *testing.T) {
 	})
 }
 
-func TestBacklogDoesNotStarveTheFilesOfALostWorker(t *testing.T) {
+func TestNewJobsDoNotStarveTheJobsOfALostWorker(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
-		p := newLimitedPool(t, "auto", 1, time.Hour, 5*time.Second)
-		p.submit(40)
+		p := newPool(t, 1, time.Hour, 5*time.Second)
+		p.submit(10)
 		time.Sleep(2 * time.Second)
 		p.workers[0].stopEach()
 		p.workers[0].stop()
-		nodetest.Within(t, time.Minute, "the moved jobs", func() (bool, string) { return p.countRuns(jobRun.isFlagged) > 0, "" })
-		time.Sleep(20 * time.Second)
+		p.keepBacklog(8, 20, time.Second)
+		if p.countRuns(jobRun.isFlagged) == 0 {
+			t.Error("the jobs of the lost worker still wait")
+		}
 		p.wantCalmSenders()
 	})
 }

@@ -1,19 +1,17 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/simnet"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 // nearIdeal returns the time that a pool may take if an ideal pool takes that many seconds.
@@ -22,20 +20,20 @@ func nearIdeal(seconds float64) time.Duration {
 }
 
 func TestPoolRelievesASlowWorker(t *testing.T) {
-	tier.Quick(t, "Work finds a worker")
+	tier.Quick(t, "Every job ends")
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		p := newPool(t, 1, 200*time.Millisecond, 2*time.Second)
 		p.submit(110)
 		time.Sleep(time.Second)
-		if unread := len(p.workers[0].files("in/job-*")) + len(p.workers[1].files("in/job-*")); unread < 100 {
-			t.Errorf("only %d files of the backlog are on a second disk", unread)
+		if unread := len(p.workers[0].files("in/job-*")) + len(p.workers[1].files("in/job-*")); unread > 20 {
+			t.Errorf("the workers hold %d files of the backlog", unread)
 		}
 		p.awaitFinished(110, nearIdeal(19))
 		p.awaitEmpty(time.Minute)
 		p.wantRepeats(0)
 		if n := p.countRuns(jobRun.isFlagged); n > 0 {
-			t.Errorf("%d files are flagged, although they were withdrawn", n)
+			t.Errorf("%d files are flagged, although they were recalled unread", n)
 		}
 		time.Sleep(time.Minute)
 		p.Host("s1").TakeTraffic()
@@ -79,7 +77,7 @@ func TestPoolFindsAWorkerThatIsListedBeforeItListens(t *testing.T) {
 	})
 }
 
-func TestPoolBeyondTheLANIsAskedSeldom(t *testing.T) {
+func TestPoolBeyondTheLANCostsLittleForEachJob(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		p := newPool(t, 1, 4*time.Second, 40*time.Second)
@@ -88,8 +86,8 @@ func TestPoolBeyondTheLANIsAskedSeldom(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		p.Host("s1").TakeTraffic()
 		time.Sleep(2 * time.Minute)
-		if traffic := p.Host("s1").TakeTraffic(); traffic.Writes > 80 {
-			t.Errorf("two minutes without a move have cost %+v", traffic)
+		if traffic := p.Host("s1").TakeTraffic(); traffic.Bytes > 33*512 {
+			t.Errorf("33 jobs have cost %+v", traffic)
 		}
 		p.awaitFinished(110, nearIdeal(400)-130*time.Second)
 		p.wantRepeats(0)
@@ -119,7 +117,7 @@ func TestPoolRoutesAroundAFailedWorker(t *testing.T) {
 	}
 }
 
-func TestPoolWithdrawsMovedFilesFromAWorkerThatReturns(t *testing.T) {
+func TestWorkerThatReturnsDeletesItsRecalledJobs(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		p := newPool(t, 1, time.Second, time.Second)
@@ -129,14 +127,14 @@ func TestPoolWithdrawsMovedFilesFromAWorkerThatReturns(t *testing.T) {
 		w.stopEach()
 		w.stop()
 		time.Sleep(50 * time.Second)
-		if moves := p.moves(); moves < 10 || moves > 20 {
-			t.Errorf("%d files have moved, but the other worker had time for 15", moves)
+		if moves := p.moves(); moves == 0 {
+			t.Error("the jobs of the lost worker were not recalled")
 		}
 		w.start()
 		w.startEach()
 		p.awaitFinished(80, 15*time.Second)
 		p.awaitEmpty(time.Minute)
-		p.wantRepeats(0)
+		p.wantRepeats(1) // the worker has stopped before it could report its last job
 	})
 }
 
@@ -279,7 +277,7 @@ func TestPoolFlagsTheFilesOfAnotherKindOfConsumer(t *testing.T) {
 func TestPoolKeepsTheWorkersCopyOfADamagedFile(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		p := newPool(t, 1, time.Second, 5*time.Second)
+		p := newLimitedPool(t, "10", 1, time.Second, 5*time.Second)
 		p.submit(20)
 		time.Sleep(time.Second)
 		for _, path := range p.senders[0].files("out/.relay/queues/work@w2/*") {
@@ -290,16 +288,16 @@ func TestPoolKeepsTheWorkersCopyOfADamagedFile(t *testing.T) {
 		}
 		p.awaitFinished(20, time.Minute)
 		p.wantRepeats(0)
-		if restored := p.countRuns(jobRun.isFlagged); restored == 0 || p.moves() > 0 {
-			t.Errorf("%d files were restored, and %d have moved", restored, p.moves())
+		if n := p.countRuns(func(r jobRun) bool { return r.worker == "w2" }); n < 9 || p.moves() > 0 {
+			t.Errorf("the slow worker has run %d jobs, and %d were recalled", n, p.moves())
 		}
 	})
 }
 
-func TestPoolMovesFilesPastOneThatTheTakerRejects(t *testing.T) {
+func TestRecalledJobThatTheNextWorkerRejectsBecomesADeadLetter(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		p := newPool(t, 1, time.Second, time.Second)
+		p := newLimitedPool(t, "10", 1, time.Second, time.Second)
 		taker, donor := p.workers[0], p.workers[1]
 		taker.restartWith("worker: true", "max_file_size: 1KiB")
 		taker.stop()
@@ -310,53 +308,48 @@ func TestPoolMovesFilesPastOneThatTheTakerRejects(t *testing.T) {
 		time.Sleep(time.Second)
 		taker.start()
 		p.awaitFinished(5, 10*time.Second)
-		taker.stop()
-		taker.editSettings("1KiB", "1MiB")
-		taker.start()
-		p.awaitFinished(6, time.Minute)
+		p.senders[0].awaitOutbox("the dead letter", func(s httpapi.Spool) bool { return s.Dead == 1 })
 	})
 }
 
-func TestPoolRepeatsOnlyTheMovedFileThatATakerHasLost(t *testing.T) {
+func TestHighLimitKeepsTheBacklogOnTwoDisks(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		p := newPool(t, 1, time.Second, time.Second)
-		p.submit(40)
+		p := newLimitedPool(t, "1000", 1, 200*time.Millisecond, 2*time.Second)
+		p.submit(110)
 		time.Sleep(time.Second)
-		p.editTable("id: w1,", "id: w1, state: draining,")
-		time.Sleep(3 * time.Second)
-		// A copy of the ledger makes the inbox forget the absent files.
-		taker := p.workers[1]
-		taker.stop()
-		moved := p.senders[0].files("out/.relay/queues/work@w1/*")
-		p.must(os.Remove(taker.dir + "/in/" + filepath.Ext(moved[len(moved)-1])[1:]))
-		ledger := taker.dir + "/in/.relay/ledger.db"
-		content, err := os.ReadFile(ledger)
-		p.must(errors.Join(err, os.WriteFile(ledger+".new", content, 0o600), os.Rename(ledger+".new", ledger)))
-		taker.start()
-		time.Sleep(10 * time.Second)
-		p.awaitFinished(40, time.Minute)
-		p.awaitEmpty(time.Minute)
+		if unassigned := p.unassigned(); unassigned > 0 {
+			t.Errorf("%d files are only on the sender's disk", unassigned)
+		}
+		p.awaitFinished(110, nearIdeal(21))
 		p.wantRepeats(0)
 	})
 }
 
-func TestWorkerKnowsThatAnOutboxWithMaxAgeHasNoCopies(t *testing.T) {
+func TestMaxAgeLimitsOnlyTheWaitForTheDelivery(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		p := newPool(t, 1, time.Second)
-		p.workers[0].stopEach()
-		p.senders[0].restartWith("spool: out", "max_age: 1h")
-		p.submit(1)
-		time.Sleep(10 * time.Second)
-		if said, wouldLose := p.workers[0].inboxes.LeftBehind(); !wouldLose {
-			t.Errorf("leave would abandon the only copy: %q", said)
+		p := newPool(t, 1, time.Hour, time.Second)
+		s, lost, other := p.senders[0], p.workers[0], p.workers[1]
+		other.stop()
+		s.restartWith("spool: out", "max_age: 1m")
+		p.submit(3) // the limit leaves one unassigned
+		time.Sleep(5 * time.Minute)
+		s.stop()
+		s.start()
+		time.Sleep(5 * time.Minute)
+		lost.stopEach()
+		lost.stop()
+		other.start()
+		p.awaitFinished(2, 2*time.Minute)
+		if expired := s.files("out/.relay/dead/*/*job-*"); len(expired) == 0 || p.finished() != 2 {
+			t.Errorf("%d jobs are finished, and the dead letters are %v", p.finished(), expired)
 		}
 	})
 }
 
-// A move takes six one-way trips. The fault strikes after each of them.
-func TestPoolLosesNoFileAtAnyStepOfAMove(t *testing.T) {
+// The fault strikes at each one-way trip after the worker has deleted some jobs.
+func TestPoolLosesNoFileAtAnyStepOfARecall(t *testing.T) {
 	t.Parallel()
 	const trip = 400 * time.Microsecond
 	cutOff := func(p *pool, r *resident, restarts bool) {
@@ -374,30 +367,22 @@ func TestPoolLosesNoFileAtAnyStepOfAMove(t *testing.T) {
 		"the sender restarts": func(p *pool) { cutOff(p, p.senders[0], true) },
 		"the taker restarts":  func(p *pool) { cutOff(p, p.workers[0].resident, true) },
 		"the donor restarts":  func(p *pool) { cutOff(p, p.workers[1].resident, true) },
-		"the sender is destroyed": func(p *pool) {
-			p.Isolate("s1")
-			p.senders[0].stop()
-		},
 	}
 	stride := tier.Sample(t, 3, 1)
 	for name, fault := range faults {
 		for trips := len(name) % stride; trips < 6; trips += stride {
 			simnet.Run(t, fmt.Sprint(name, "/", trips), func(t *testing.T) {
-				p := newPool(t, 1, 200*time.Millisecond, 2*time.Second)
+				p := newLimitedPool(t, "10", 1, 200*time.Millisecond, 2*time.Second)
 				p.submit(10)
 				time.Sleep(300 * time.Millisecond)
-				for len(p.workers[1].files("in/.relay/stage/*")) == 0 && p.finished() < 10 {
+				for p.workers[1].held() == 5 {
 					time.Sleep(trip / 3)
 				}
 				time.Sleep(time.Duration(trips) * trip)
 				fault(p)
-				p.awaitFinished(10, spool.WithdrawalTime+time.Minute)
-				p.awaitEmpty(spool.WithdrawalTime + time.Minute)
+				p.awaitFinished(10, 2*time.Minute)
+				p.awaitEmpty(2 * time.Minute)
 				time.Sleep(3 * time.Second)
-				if p.senders[0].Node == nil {
-					p.wantRepeats(4)
-					return
-				}
 				p.wantRepeats(0)
 			})
 		}
@@ -444,7 +429,7 @@ func TestPoolSurvivesRandomFaults(t *testing.T) {
 				repairSecond()
 			}
 			p.awaitFinished(p.jobs, 2*time.Minute)
-			p.awaitEmpty(spool.WithdrawalTime + time.Minute)
+			p.awaitEmpty(2 * time.Minute)
 			p.wantRepeats(p.jobs / 5)
 		})
 	}

@@ -79,7 +79,7 @@ func TestQueueMoveKeepsTheIDsOfAWorkersFiles(t *testing.T) {
 	}
 }
 
-// A withdrawal leaves a gap in the numbers, and a moved file gets the next number of its new worker.
+// A recall leaves a gap in the numbers, and a moved file gets the next number of its new worker.
 func TestPoolOfNumberedWorkers(t *testing.T) {
 	t.Parallel()
 	for _, isOrdered := range []bool{false, true} {
@@ -87,7 +87,7 @@ func TestPoolOfNumberedWorkers(t *testing.T) {
 			p := newPool(t, 1, 200*time.Millisecond, 2*time.Second)
 			for _, w := range p.workers {
 				w.stopEach()
-				w.restartWith("worker: true", "numbered: true")
+				w.restartWith("worker: true", "numbered: true, max_unfinished: 20")
 				w.consume(func(ctx context.Context) {
 					cfg := each.Config{Inbox: filepath.Join(w.dir, "in"), To: w, Parallel: 1, Tries: 5, IgnoresOrder: !isOrdered, Poller: simnet.Poll}
 					if err := each.Run(ctx, ctx, cfg); err != nil {

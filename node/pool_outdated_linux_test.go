@@ -63,7 +63,7 @@ func TestNewVersionOrResendEndsAFailure(t *testing.T) {
 			p.must(err)
 		},
 	} {
-		for _, option := range []string{"worker: true", "acknowledge: processed"} {
+		for _, option := range []string{"worker: true", "acknowledge: processed, worker: false"} {
 			t.Run(name+", "+option, func(t *testing.T) {
 				t.Parallel()
 				simnet.Test(t, func(t *testing.T) {

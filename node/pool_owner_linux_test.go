@@ -40,8 +40,8 @@ func TestFailureOfADepartedWorkerIsCriticalThroughRestarts(t *testing.T) {
 			p.workers[0].setSendsErrors(true)
 			p.workers[1].unlist()
 			p.failJobs(1)
-			if s.hasJobAlarm() {
-				t.Error("the sender repeats the alarm of a listed inbox")
+			if !s.hasJobAlarm() {
+				t.Error("the sender is not critical beside a job that has failed at a listed worker")
 			}
 			p.workers[0].kill()
 			p.workers[0].unlist()
@@ -119,7 +119,7 @@ func TestCountOfLostRunsSurvivesRestarts(t *testing.T) {
 func TestSuccessfulJobsWriteNoRecord(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		p := newPool(t, 1, time.Second, 10*time.Second)
+		p := newLimitedPool(t, "10", 1, time.Second, 10*time.Second)
 		p.submit(20)
 		p.wantFinished(20)
 		s := p.senders[0]
@@ -203,4 +203,22 @@ func TestCancelledJobGetsNoRetry(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailedJobsAreCompleteRightAfterARestart(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		const jobs = 60
+		p := newPool(t, 1, 0)
+		p.failJobs(jobs)
+		s := p.senders[0]
+		p.workers[0].kill()
+		p.workers[0].unlist()
+		time.Sleep(3 * time.Minute)
+		s.stop()
+		s.start()
+		if files := s.failed(httpapi.DeadFilter{}); len(files) != jobs {
+			t.Errorf("the sender lists %d failed jobs", len(files))
+		}
+	})
 }

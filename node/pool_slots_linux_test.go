@@ -48,7 +48,7 @@ func (w *poolWorker) wantCleanJournal() {
 }
 
 func TestPoolFillsTheFreeSlotsOfUnequalWorkers(t *testing.T) {
-	tier.Quick(t, "Work finds a worker")
+	tier.Quick(t, "Every job ends")
 	t.Parallel()
 	for _, isLate := range []bool{false, true} {
 		simnet.Run(t, fmt.Sprint("late=", isLate), func(t *testing.T) {

@@ -21,7 +21,7 @@ func (r *resident) wantBacklog(unfinished, failed int) {
 
 func TestSenderCountsItsJobsAndTheirOutcomes(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"worker: true", "acknowledge: processed"} {
+	for _, option := range []string{"worker: true", "acknowledge: processed, worker: false"} {
 		t.Run(option, func(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, func(t *testing.T) {

@@ -59,7 +59,7 @@ func TestOldestFilesLeaveAHungWorkerForTheSendersOwn(t *testing.T) {
 	})
 }
 
-func TestFirstLongJobsOfAnotherKindOfConsumerRepeatOnce(t *testing.T) {
+func TestFirstLongJobsOfAnotherKindOfConsumerDoNotRepeat(t *testing.T) {
 	t.Parallel()
 	for _, jobs := range []int{1, 3} {
 		simnet.Run(t, fmt.Sprint(jobs, " jobs"), func(t *testing.T) {
@@ -69,8 +69,8 @@ func TestFirstLongJobsOfAnotherKindOfConsumerRepeatOnce(t *testing.T) {
 			}
 			p.submit(jobs)
 			time.Sleep(4 * time.Minute)
-			if moves := p.moves(); moves != 1 {
-				t.Errorf("%d files have moved, although only one worker can be idle", moves)
+			if moves := p.moves(); moves > 0 {
+				t.Errorf("%d jobs were recalled, although no worker is known to have a consumer", moves)
 			}
 		})
 	}

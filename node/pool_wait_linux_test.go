@@ -47,7 +47,7 @@ func TestWaitReturnsWithinTwoSecondsOfTheLastResult(t *testing.T) {
 		"copied":  func(t *testing.T) *pool { return newCopyingPool(t, 40*time.Second, 40*time.Second) },
 		"processed": func(t *testing.T) *pool {
 			p := newPool(t, 1, 40*time.Second)
-			p.setOption("acknowledge: processed")
+			p.setOption("acknowledge: processed, worker: false")
 			return p
 		},
 	} {
@@ -127,7 +127,7 @@ func TestWaitFailsIfAJobIsDiscarded(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, func(t *testing.T) {
 				p := newPool(t, 1, 0)
-				p.setOption("acknowledge: processed")
+				p.setOption("acknowledge: processed, worker: false")
 				p.failJobs(1)
 				p.workers[0].setJobTime(10 * time.Second)
 				p.submit(2)
@@ -185,7 +185,7 @@ func TestCancelledFileIsLackingWhileItIsInTheDirectory(t *testing.T) {
 		"deleted":   func(p *pool, file string) { p.must(os.Remove(filepath.Join(p.senders[0].dir, "out", file))) },
 		"corrected": func(p *pool, file string) { mustDrop(p.t, p.senders[0].dir, file, "corrected") },
 		"resent": func(p *pool, file string) {
-			done, err := p.senders[0].operatorClient().Resend(p.t.Context(), httpapi.Resend{Since: time.Unix(1, 0), Discarded: true}, nil)
+			done, err := p.senders[0].operatorClient().Resend(p.t.Context(), httpapi.Resend{Since: time.Unix(1, 0), Unfinished: true}, nil)
 			if err != nil || !slices.Equal(done.Sample, []string{file}) {
 				p.t.Errorf("the resend has returned %+v, %v", done, err)
 			}
@@ -200,7 +200,7 @@ func TestCancelledFileIsLackingWhileItIsInTheDirectory(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				sender.withdraw(httpapi.Withdrawal{}, httpapi.Withdrawn{Running: 1, Waiting: 1})
 				got := sender.waitWith(httpapi.Wait{}, nil)
-				if len(got.Lacking) != 1 || got.Lacking[0].Entries != 1 || !strings.Contains(got.Lacking[0].Remedy, "--discarded") {
+				if len(got.Lacking) != 1 || got.Lacking[0].Entries != 1 || !strings.Contains(got.Lacking[0].Remedy, "--unfinished") {
 					t.Fatalf("after the cancel, got %+v", got)
 				}
 				repair(p, got.Lacking[0].Sample)

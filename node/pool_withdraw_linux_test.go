@@ -37,7 +37,7 @@ func (p *pool) wantFinished(jobs int) {
 
 func TestWithdrawnJobsDoNotRun(t *testing.T) {
 	t.Parallel()
-	for _, option := range []string{"worker: true", "acknowledge: processed"} {
+	for _, option := range []string{"worker: true, max_unfinished: 100", "acknowledge: processed, worker: false"} {
 		t.Run(option, func(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestWithdrawnJobsDoNotRun(t *testing.T) {
 func TestWorkerThatIsOffDropsWithdrawnJobsWhenItReturns(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		p := newPool(t, 1, time.Second)
+		p := newLimitedPool(t, "10", 1, time.Second)
 		w, s := p.workers[0], p.senders[0]
 		w.stopEach()
 		p.submit(3)
@@ -124,7 +124,7 @@ func TestWithdrawalTakesRetriesAndLeavesFailedJobs(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		p := newPool(t, 1, 0)
-		p.setOption("acknowledge: processed")
+		p.setOption("acknowledge: processed, worker: false")
 		p.failJobs(1)
 		w := p.workers[0]
 		w.setJobTime(-1)
@@ -132,7 +132,7 @@ func TestWithdrawalTakesRetriesAndLeavesFailedJobs(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		p.senders[0].withdraw(httpapi.Withdrawal{Name: "*[01]"}, httpapi.Withdrawn{Waiting: 1, Failed: 1})
 		time.Sleep(time.Minute)
-		if retries := w.inboxes.Statuses()[0].Each.Retries; retries.Files != 1 {
+		if retries := w.inboxes.Statuses()[0].Consumer.Retries; retries.Files != 1 {
 			t.Errorf("the inbox reports the retries %+v", retries)
 		}
 		w.setJobTime(0)

@@ -206,7 +206,7 @@ func TestHungOrMissingInboxFailsQueries(t *testing.T) {
 			t.Helper()
 			client := transfer.NewClient(transfer.ClientConfig{Access: httpapi.Access{From: simnet.Machine(t)}})
 			defer client.Close()
-			states, err := client.Ask(t.Context(), link.Endpoint{Address: inboxes.Statuses()[0].Address}, "c", []string{"a"})
+			states, err := client.Ask(t.Context(), link.Endpoint{Address: inboxes.Statuses()[0].Inbox.Address}, "c", []string{"a"})
 			if e, ok := errors.AsType[*link.Error](err); !ok || e.Status != http.StatusServiceUnavailable {
 				t.Errorf("%s: got %v, %v", why, states, err)
 			}

@@ -28,7 +28,7 @@ func TestRefillAfterAReloadOfTheOutboxIsFlagged(t *testing.T) {
 		p.startEmptyCollector()
 		p.awaitFiles("a", "b")
 		p.awaitRetained(2)
-		if n := p.sender.outboxes.Statuses()[0].Totals.PossibleDuplicates; n != 2 {
+		if n := p.sender.outboxes.Statuses()[0].Outbox.PossibleDuplicates; n != 2 {
 			t.Errorf("%d files were flagged, want 2", n)
 		}
 		p.processA()

@@ -22,8 +22,8 @@ func TestNodeRetainsFilesForItsOwnCollectorAndSaysSo(t *testing.T) {
 		awaitRetained := func(files int) {
 			t.Helper()
 			nodetest.Eventually(t, "the retained files", func() (bool, string) {
-				r := n.outboxes.Statuses()[0].Queues[0].Retained
-				return r.Files == files && strings.Contains(r.Unprotected.String(), "runs on this node"), fmt.Sprintf("%+v", r)
+				r := n.outboxes.Statuses()[0].Queues[0]
+				return r.Retained.Files == files && strings.Contains(r.Holders.Unprotected.String(), "runs on this node"), fmt.Sprintf("%+v", r)
 			})
 		}
 		mustDrop(t, dir, "a", "content")

@@ -39,7 +39,7 @@ func (o *countedOutbox) Configuration() []config.Uploader { return nil }
 
 func (o *countedOutbox) Statuses() []sending.Status {
 	o.reads.Add(1)
-	s := sending.Status{Name: "out", Queued: 7}
+	s := sending.Status{Name: "out", Kind: httpapi.KindOutbox, Queued: 7}
 	if o.isStuck.Load() {
 		s.Issues = []health.Issue{health.Subject{Kind: health.KindOutbox, Name: "out"}.Issue("full", spool.Stuck("", "the disk is full", "free space"))}
 	}

@@ -65,10 +65,10 @@ func (n *Node) heldJobs() int {
 	return n.outboxes.Results.Held()
 }
 
-// withJobs connects the outbox of the command work to its inbox.
+// withJobs connects the outboxes to the jobs of the inboxes.
 func (n *Node) withJobs(cfg sending.Config) sending.Config {
+	cfg.Jobs = n.inboxes
 	if n.cache != nil {
-		cfg.Jobs = n.inboxes
 		cfg.AwaitSend = n.cache.AwaitSend
 	}
 	return cfg
@@ -124,6 +124,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) error {
 	flushed := make(chan struct{})
 	go func() {
 		defer close(flushed)
+		w.n.outboxes.Results.BeginLeaving(ctx)
 		w.n.outboxes.Flusher.FlushFinished(ctx, deadline)
 	}()
 	defer func() {
@@ -144,7 +145,7 @@ func (w Worker) Settle(ctx context.Context, deadline time.Time) error {
 		isPatient := quiet < reportTime
 		hasJobs := jobs != receiving.Jobs{}
 		switch {
-		case jobs.Sending+jobs.Withdrawn > 0: // a sender may need minutes to verify or move a large job
+		case jobs.Sending+jobs.Unverified > 0: // a sender may need minutes to verify a large job
 			quiet = 0
 		case hasJobs && isPatient, jobs.Unreleased > 0, !isClosed(flushed):
 			continue
@@ -181,8 +182,8 @@ func (w Worker) CheckDisposable(ctx context.Context) error {
 	if err != nil {
 		sentences = append(sentences, "cannot count the jobs: "+err.Error())
 	}
-	if unconfirmed := jobs.Returned + jobs.Withdrawn; unconfirmed > 0 {
-		sentences = append(sentences, fmt.Sprintf("jobs that their sender could not take back: %d", unconfirmed))
+	if jobs.Unverified > 0 {
+		sentences = append(sentences, fmt.Sprintf("jobs that their sender could not take back: %d", jobs.Unverified))
 	}
 	for _, b := range w.n.outboxes.Flusher.Backlogs() {
 		if !b.IsDelivered() || b.Retained > 0 {

@@ -47,6 +47,8 @@ type Arrival struct {
 	// Source identifies the item's copied directory among the directories of its sender. It is "" for a moved file, and if
 	// the sender has version 0.12.0 or earlier. The collector sets it.
 	Source string
+	// Collector is the id of the receiving collector, which sets it. It is never transmitted.
+	Collector string
 	// Sender is set by the collector that has authenticated the upload. It is never transmitted.
 	Sender Sender
 	// From is the name under which the consumer knows the sender, or "" for none. The collector sets

@@ -62,7 +62,7 @@ const (
 const (
 	CodeUnavailable Code = "unavailable"  // collectors of a cluster are unreachable, or none accepts files
 	CodeTokenExpiry Code = "token-expiry" // a site's token or a pool's invitation expires soon and does not renew itself
-	CodeInvitation  Code = "invitation"   // an invitation stays unused, or is for workers and names too few of the members
+	CodeInvitation  Code = "invitation"   // an invitation stays unused or names too few of the members, or a stage's workers differ in --to
 	CodeHistory     Code = "history"      // the file history loses events
 	CodeDependent   Code = "dependent"    // sites depend on one member
 	CodeVoters      Code = "voters"       // the number of voters is even

@@ -194,5 +194,6 @@ func (c Condition) Severity() Severity {
 func NoWorker(code Code, cluster string) Condition {
 	work := message.Run("work", message.Choice("INVITATION")).With("--", message.Choice("COMMAND"))
 	return Waiting(code, "cluster "+cluster+" has no worker",
-		message.Format("start one on any machine with %s; %s creates an invitation", work.Mention(), message.RunOnMember("invite").With("--work").Mention()))
+		message.Format("start one on any machine with %s; %s creates an invitation, and a member needs only %s", work.Mention(),
+			message.RunOnMember("invite").With("--work").Mention(), message.Run("work").With("--from").Mention()))
 }

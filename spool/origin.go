@@ -35,7 +35,7 @@ func digestOf(parts ...string) string { return string(NewFileID([]byte(strings.J
 type Version struct {
 	Position Position
 	// Resend is the seq of the job's id, because a resend from an archive has the position of its original. It is 0 for a
-	// copied file, whose resend has a new position. [Arrival.Retry] raises it.
+	// copied file, whose resend has a new position. [Arrival.Retry] raises it, unless the job has a [Lane].
 	Resend uint64
 }
 
@@ -102,6 +102,13 @@ const (
 	SpreadAll     Spread = "a" // mode all: the run of each inbox counts, unless its results are identical to another's
 )
 
+// Lane is the way of a job through one inbox of its first pool, if other inboxes may get the job too. A retry in one lane
+// is no new version of the input, because the results of the other lanes must stay. Any other job has the zero value.
+type Lane struct {
+	Inbox NameSum // of the collector's id
+	Retry uint64  // see [Arrival.Retry]
+}
+
 // Origin says of which input a job is. In a chain, that is the input of the first pool.
 type Origin struct {
 	// Root identifies the input: the first sender and the copied path, or the first claim of the moved file. Version 0.12.0
@@ -119,6 +126,7 @@ type Origin struct {
 	// Deleted is [Arrival.Deleted] of the input.
 	Deleted PathSums
 	Spread  Spread
+	Lane    Lane
 	// FirstPool is "" in the first pool of a chain.
 	FirstPool PoolSum
 	// Resent is [Arrival.Resent] of the input. Unlike Version.Resend, it is the same for two pools that get the input.
@@ -137,10 +145,12 @@ func NewOrigin(a Arrival, owner string, id ID) Origin {
 	}
 	if id.IsFixed() {
 		o.Spread = SpreadAll
+		o.Lane = Lane{Inbox: SumOfName(a.Collector), Retry: a.Retry}
+		o.Version.Resend = 0
 	}
 	outbox := id.Spool.String()
 	if !o.IsCopied {
-		o.Version.Resend = max(id.Seq, a.Retry)
+		o.Version.Resend = max(id.Seq, o.Version.Resend)
 		o.Resent = a.Resent
 		o.Input = InputID(digestOf("input", owner, outbox, a.Position.String(), a.Name))
 		o.Root = InputID(digestOf("root", owner, outbox, strconv.FormatUint(a.Position.Seq, 16), a.Name))
@@ -181,13 +191,18 @@ func (p *fieldParser) origin() (o Origin) {
 	return o
 }
 
-// lineageFields returns the other fields. The root is empty if it equals the input.
+// lineageFields returns the other fields. The root is empty if it equals the input. A lane follows the spread, as in
+// <spread>.<inbox>.<retry, hex>.
 func (o Origin) lineageFields() []string {
 	root := o.Root
 	if root == o.Input {
 		root = ""
 	}
-	return []string{string(root), string(o.Source), string(o.Deleted), string(o.Spread), string(o.FirstPool), strconv.FormatUint(o.Resent, 16)}
+	spread := string(o.Spread)
+	if o.Lane.Inbox != "" {
+		spread += fmt.Sprintf(".%s.%x", o.Lane.Inbox, o.Lane.Retry)
+	}
+	return []string{string(root), string(o.Source), string(o.Deleted), spread, string(o.FirstPool), strconv.FormatUint(o.Resent, 16)}
 }
 
 func (p *fieldParser) lineage(o *Origin) {
@@ -195,9 +210,15 @@ func (p *fieldParser) lineage(o *Origin) {
 	o.Source = NameSum(p.optionalHex(nameSumBytes))
 	o.Deleted = PathSums(p.next())
 	p.require(o.Deleted.IsValid())
-	if spread := Spread(p.next()); spread == SpreadOne || spread == SpreadAll {
+	parts := fieldParser{fields: strings.Split(p.next(), ".")}
+	if spread := Spread(parts.next()); spread == SpreadOne || spread == SpreadAll {
 		o.Spread = spread
 	}
+	if parts.hasMore() {
+		o.Lane.Inbox = NameSum(parts.hex(nameSumBytes))
+		o.Lane.Retry = parts.seq()
+	}
+	p.require(!parts.isInvalid)
 	o.FirstPool = PoolSum(p.optionalHex(poolSumBytes))
 	o.Resent = p.seq()
 }

@@ -18,20 +18,20 @@ const (
 	// ProcessingDone means that the consumer has finished with the file.
 	ProcessingDone ProcessingState = "processed"
 
-	// ProcessingWithdrawn means that a worker has taken the unread file out of its inbox. Only a [WorkerReport] has this
-	// state and the next two. Other queries report the file as pending.
-	ProcessingWithdrawn ProcessingState = "withdrawn"
-	// ProcessingWithdrawnInDoubt is like ProcessingWithdrawn for a file that a consumer may have read nevertheless.
-	ProcessingWithdrawnInDoubt ProcessingState = "withdrawn-in-doubt"
+	// ProcessingRecalled means that a worker's action has just deleted the unread file. Only a [WorkerReport] has this
+	// state and the next.
+	ProcessingRecalled ProcessingState = "recalled"
+	// ProcessingRecalledInDoubt is like ProcessingRecalled for a file that a consumer may have read nevertheless.
+	ProcessingRecalledInDoubt ProcessingState = "recalled-in-doubt"
 	// ProcessingOutputPending means that 'each' has succeeded, but has not seen the output leave its outbox.
 	ProcessingOutputPending ProcessingState = "output-pending"
 	// ProcessingRunning means that 'each' is making an attempt. Only a [Job] has this state.
 	ProcessingRunning ProcessingState = "running"
 )
 
-// Withdrawn reports whether a worker keeps the file out of its inbox.
-func (s ProcessingState) Withdrawn() bool {
-	return s == ProcessingWithdrawn || s == ProcessingWithdrawnInDoubt
+// IsRecalled reports whether a worker has just deleted the file on its sender's order.
+func (s ProcessingState) IsRecalled() bool {
+	return s == ProcessingRecalled || s == ProcessingRecalledInDoubt
 }
 
 // Final reports whether the state no longer changes, so that the sender may delete the file.

@@ -6,24 +6,24 @@ import (
 )
 
 // Load is what a worker reports to its senders about the files of all senders. A worker is an inbox whose unread files
-// their sender may withdraw.
+// their sender may recall.
 type Load struct {
 	// Unread counts the files in the inbox, and Running the attempts. A consumer other than 'each' is assumed to be
 	// running one of the files in the inbox.
 	Unread, Running int
 	// Slots is the most attempts that the consumer runs at a time, or 0 if that is unknown. The free slots are Slots minus Running.
 	Slots int
-	// Retrying counts the files that await a retry and that [WorkerWithdrawRetries] can take, up to a few hundred.
+	// Retrying counts the files that await a retry and that [WorkerRecallRetries] can take, up to a few hundred.
 	Retrying int
 	// Finished counts the files that have left Unread and Running through the consumer. Only its changes have a meaning.
 	Finished int
 	State    ConsumerState
 	// StoppedFor is how long the State has been [ConsumerStopped].
 	StoppedFor time.Duration
-	// Limit is the most files that the worker holds in Unread, Running and Receiving together, or 0 for any number.
+	// Limit is the most files that the worker holds in Unread, Running and Receiving together. Only a worker of version
+	// 0.12.0 may state 0, for any number.
 	Limit int
 	// Receiving counts the uploads in flight, and for the command work also the jobs whose results have reached no inbox.
-	// It is 0 without a Limit.
 	Receiving int
 	// Tries is the flag --tries of the command work. It is 0 for any other worker.
 	Tries int
@@ -35,7 +35,7 @@ type Load struct {
 // [JobIsolate] and [JobRelease].
 func (l Load) IsCache() bool { return l.Tries > 0 }
 
-// Room returns the number of further files that a worker with a Limit accepts.
+// Room returns the number of further files that the worker accepts.
 func (l Load) Room() int { return max(0, l.Limit-l.Unread-l.Running-l.Receiving) }
 
 // Fingerprint returns a text that changes with every field but StoppedFor, Tries and Asking. It must be the same
@@ -58,34 +58,36 @@ const (
 // WorkerAction is what a sender asks a worker to do with some of its files. Every action may be repeated.
 type WorkerAction string
 
-// The actions. Their values appear in the file protocol.
+// The orders that a [Follow] can carry. Their values appear in the file protocol.
 const (
-	// WorkerInspect changes nothing.
-	WorkerInspect WorkerAction = "inspect"
-	// WorkerAwait is like WorkerInspect, but takes one [Load.Fingerprint] instead of files. A worker that has stated a
-	// [Load.Limit] responds when its load differs, or after less than half a minute.
-	WorkerAwait WorkerAction = "await"
-	// WorkerWithdraw takes unread files out of the inbox, and keeps them. They return after [WithdrawalTime], unless
-	// the sender repeats the action.
-	WorkerWithdraw WorkerAction = "withdraw"
-	// WorkerWithdrawRetries is like WorkerWithdraw, and also takes the files that await a retry. Only a worker that has
-	// stated [Load.Retrying] is known to offer it.
-	WorkerWithdrawRetries WorkerAction = "withdraw-retries"
-	// WorkerRestore returns withdrawn files to the inbox, as possible duplicates.
-	WorkerRestore WorkerAction = "restore"
-	// WorkerRemove deletes and forgets the files that are withdrawn or can be. Another collector must have them. A worker
-	// with [Load.IsCache] deletes a job in any state, and drops its results.
+	// WorkerRecall deletes and forgets the files that are unread. The sender must have verified its own copies.
+	WorkerRecall WorkerAction = "recall"
+	// WorkerRecallRetries is like WorkerRecall, and also takes the files that await a retry.
+	WorkerRecallRetries WorkerAction = "recall-retries"
+	// WorkerRemove is like WorkerRecallRetries for files that the sender has taken back already. A worker with
+	// [Load.IsCache] deletes a job in any state, and drops its results.
 	WorkerRemove WorkerAction = "remove"
+	// WorkerKeep says that the sender has not verified its copies, so a stopping worker must keep the files.
+	WorkerKeep WorkerAction = "restore"
 )
 
-// WithdrawalTime is how long a worker keeps a withdrawn file out of its inbox without a further request.
-const WithdrawalTime = 5 * time.Minute
+// Follow asks a worker for its load and for the states of some files, like a query.
+type Follow struct {
+	Keys []string // may be empty
+	// Order may be empty. The worker applies an order to the files first, and then responds at once.
+	Order WorkerAction
+	// The worker holds any other request for up to Hold, while its load equals Known and none of the files has left.
+	Known Load
+	Hold  time.Duration
+}
 
-// WorkerReport is a worker's response to an action.
+// MaxHold is the longest [Follow.Hold]. It is below the idle timeouts of common proxies.
+const MaxHold = 25 * time.Second
+
+// WorkerReport is a worker's response to a [Follow].
 type WorkerReport struct {
-	States []Processing // of the named files after the action, in their order
+	States []Processing // of the named files after the order, in their sequence
 	Load   Load
-	Jobs   []Job // replaces the other fields if [WorkerAction.IsForJobs]
 }
 
 // The actions by which a sender follows its files at any inbox with `acknowledge: processed`, even if the inbox is no
@@ -127,7 +129,7 @@ const (
 // MaxJobs is the most files in one such action.
 const MaxJobs = 128
 
-// IsForJobs reports whether the response to the action has [WorkerReport.Jobs].
+// IsForJobs reports whether the response to the action describes each file as a [Job].
 func (a WorkerAction) IsForJobs() bool {
 	switch a {
 	case JobExplain, JobRetry, JobDiscard, JobCancel:
@@ -158,7 +160,7 @@ type Job struct {
 	Attempt Attempt
 	Host    string // the host name of a worker, after those actions; it is untrusted
 	// The remaining fields are set only after [JobProgress].
-	Interrupted int           // runs that the worker's stop has ended
+	Interrupted int           // runs that a stop or kill of the worker has ended
 	AwaitsRetry bool          // the job has failed an attempt, and is not running
 	RetryIn     time.Duration // until that retry is due
 }
@@ -179,4 +181,6 @@ type Failure struct {
 	// and may hold secrets. Both are empty unless the sender may read them.
 	Cause  string
 	Output string
+	// Stage is the cluster at which the job or its result has failed. It travels in [Processing.Reason]; see [WithStage].
+	Stage string
 }

@@ -51,9 +51,9 @@ var promises = []promise{
 		},
 		removed: []string{
 			"(*Client).OriginalClusters", "ClusterSpec.Portable", "OriginalAddress", "OriginalClusters", "OriginalRegistration",
-			"RightsUpgrade",
+			"RightsUpgrade", "SiteRetained",
 		},
-		changed: []string{"Wait.Processed"},
+		changed: []string{"SiteReport.Retained", "SiteSpool.Retained", "SiteState.Retained", "StoredReport.Retained", "Wait.Processed"},
 	},
 }
 

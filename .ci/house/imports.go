@@ -50,7 +50,7 @@ var allowedImports = map[string][]string{
 	"cmd/bucket-relay/internal/setup/rotation": {"cmd", "node", "httpapi", "=spool"},
 	"cmd/bucket-relay/internal/work": { // only a test imports disktest
 		"cmd/bucket-relay/internal/setup", "cmd/bucket-relay/internal/setup/launch", "node", "httpapi", "=spool", "=spool/inbox",
-		"spool/connector/each", "spool/disk/disktest", "fsm",
+		"spool/connector/each", "=spool/disk", "spool/disk/disktest", "fsm",
 	},
 
 	// The parts of a node, each after the parts that it imports. None imports package node.
@@ -120,7 +120,10 @@ var allowedImports = map[string][]string{
 		"node/internal/display", "node/config", "node/machine/datadir", "node/health", "node/status", "httpapi",
 		"=spool",
 	},
-	"node/status/query": {"node/internal/display", "node/history", "node/network", "node/history/trace", "httpapi", "=spool"},
+	"node/status/chain": {"httpapi", "=spool", "fsm"},
+	"node/status/query": {
+		"node/internal/display", "node/history", "node/network", "node/history/trace", "node/status/chain", "httpapi", "=spool",
+	},
 	"node/status/expect": { // only a benchmark imports history
 		"node/config/sendwindow", "node/config", "node/health", "node/history", "node/status/query", "httpapi",
 		"=spool", "=spool/outbox", "fsm",

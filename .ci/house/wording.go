@@ -68,6 +68,7 @@ var readsReleasedText = map[string]string{
 	"httpapi/released.go":               "a caller that may only read must not see a command's output",
 	"node/internal/display/released.go": "a queue must not be dropped on the wrong node",
 	"node/status/notify/released.go":    "a webhook must not get the recovery of a problem that lasts",
+	"spool/results.go":                  "the reason of a failed job is a value of the protocol, and names the stage",
 }
 
 // badWording returns why a file may not have a node of the syntax tree, or "" if it may.

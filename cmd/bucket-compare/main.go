@@ -27,6 +27,7 @@ Commands:
   local   NSQ, NATS and rsync, between two directories on one disk
   links   rsync and Syncthing, over emulated slow links (needs root)
   pool    NATS, as a work queue whose workers fail, lag or join
+  chain   NATS, as three stages of a pipeline
   farm    GNU parallel, beside workers that come and go
 
 "bucket-compare COMMAND --help" lists a command's requirements and flags.
@@ -62,7 +63,7 @@ func main() {
 // parse returns the comparison that args select. If they ask for help, it prints the help and returns [flag.ErrHelp].
 func parse(args []string, stdout io.Writer) (comparison, error) {
 	if len(args) == 0 {
-		return nil, errors.New("missing command; use local, links, pool or farm")
+		return nil, errors.New("missing command; use local, links, pool, chain or farm")
 	}
 	flags := flag.NewFlagSet(args[0], flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // main prints the error
@@ -78,6 +79,9 @@ func parse(args []string, stdout io.Writer) (comparison, error) {
 	case "pool":
 		c = new(pool.Comparison)
 		help = pool.Help
+	case "chain":
+		c = new(pool.ChainComparison)
+		help = pool.ChainHelp
 	case "farm":
 		c = new(farm.Comparison)
 		help = farm.Help
@@ -85,7 +89,7 @@ func parse(args []string, stdout io.Writer) (comparison, error) {
 		fmt.Fprint(stdout, usage)
 		return nil, flag.ErrHelp
 	default:
-		return nil, fmt.Errorf("unknown command %q; use local, links, pool or farm", args[0])
+		return nil, fmt.Errorf("unknown command %q; use local, links, pool, chain or farm", args[0])
 	}
 	err := c.Parse(flags, args[1:])
 	if errors.Is(err, flag.ErrHelp) {

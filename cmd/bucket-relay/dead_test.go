@@ -64,7 +64,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 		"POST /v1/dead/remove": {`{"files":5000}`},
 	})
 	f.runAt(t, "dead", "retry", "--all", "--code", "too-large").check(t, 0, "5000 files retried")
-	if len(f.requests) != 1 || f.requests[0] != `POST /v1/dead/retry {"code":"too-large"}` {
+	if len(f.requests) != 2 || f.requests[1] != `POST /v1/dead/retry {"code":"too-large"}` { // the first asks for failed jobs
 		t.Errorf("received %q", f.requests)
 	}
 	got := f.runAt(t, "dead", "retry", "x\x1b", "y")
@@ -85,6 +85,7 @@ func TestDeadAllIsOneRequest(t *testing.T) {
 // Programs rely on these fields: the ids, "failed" and "more".
 func TestDeadJSONNamesEveryFile(t *testing.T) {
 	f := newFakeNode(t, map[string][]string{
+		"GET /v1/dead":         {`{"dead":[]}`},
 		"POST /v1/dead/retry":  {`{"files":2,"ids":["a","b"],"failed":1,"errors":{"c":"gone (not-found)"},"more":true}`, `{"files":0}`},
 		"POST /v1/dead/remove": {`{"files":300000,"ids":["a"],"cut":true}`},
 	})

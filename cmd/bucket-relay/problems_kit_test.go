@@ -90,7 +90,7 @@ func (p *problemParts) serve(t *testing.T) *problemMember {
 	}))
 	t.Cleanup(server.Close)
 	scraped := &metrics.Collector{
-		Status: r.Status, Problems: r.Problems, Spools: r.Spools, Queues: r.Queues,
+		Report:  r.Report,
 		Network: func() (httpapi.NetworkNumbers, bool) { return httpapi.NetworkNumbers{}, false },
 	}
 	return &problemMember{fakeNode: fakeNode{url: server.URL}, parts: p, reporter: r, metrics: scraped.Handler()}

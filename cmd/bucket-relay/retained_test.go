@@ -9,7 +9,7 @@ func TestCommandsShowRetainedFiles(t *testing.T) {
 	const (
 		total  = `"retained":{"files":120,"oldest_s":250,"failed":2}`
 		detail = `"retained":{"files":120,"oldest_s":250,"failed":2,"failed_name":"a\n.json","failed_reason":"exit code 65","remedy":"dead ls"}`
-		line   = "120 delivered and not processed, oldest 4m10s, 2 failed"
+		line   = "120 retained: 118 waiting or running, 2 failed, oldest 4m10s"
 	)
 	f := newFakeNode(t, map[string][]string{
 		"GET /v1/status": {`{"name":"n1","ready":true,"status":"ok"}`},

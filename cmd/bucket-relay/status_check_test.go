@@ -73,9 +73,9 @@ func TestStatusCheckCountsFilesThatWaitForEach(t *testing.T) {
 func TestStatusCheckWarnsOfASlowWorkerOnlyInAPoolOrOnRequest(t *testing.T) {
 	const data = " | queued=0;;;0 oldest=0s;900;;0 dead=0;;;0"
 	lines := [][]string{
-		{"BUCKET-RELAY OK - the network: 0 files queued; workers have 3 unfinished files" + data},
+		{"BUCKET-RELAY OK - the network: 0 files queued; workers have 3 jobs waiting or running" + data},
 		{
-			"BUCKET-RELAY WARNING - shop: the consumer of inbox k1 is behind: 3 unfinished files, the oldest for 20m1s" + data,
+			"BUCKET-RELAY WARNING - shop: the consumer of inbox k1 is behind: 3 waiting or running, the oldest for 20m1s" + data,
 			"remedy: check that 'each' or the inbox's other consumer runs; if it is only behind, process more files at a time",
 		},
 	}
@@ -95,7 +95,7 @@ func TestStatusCheckWarnsOfASlowWorkerOnlyInAPoolOrOnRequest(t *testing.T) {
 				"unfinished":[{"node":"shop","inbox":"k1","files":3,"oldest_s":1201,"state":"behind","urgent":%t}]}`, c.isUrgent)
 			f := newFakeNode(t, map[string][]string{"GET /v1/problems": {list}, "GET /v1/health": {`{"healthy":true}`}})
 			f.runAt(t, strings.Fields("status --check --all "+c.flags)...).check(t, c.code, lines[c.code]...)
-			if got := f.runAt(t, "health"); !strings.Contains(got.out, "unfinished: shop: the consumer of inbox k1 is behind: 3 ") {
+			if got := f.runAt(t, "health"); !strings.Contains(got.out, "jobs: shop: the consumer of inbox k1 is behind: 3 ") {
 				t.Errorf("health: %+v", got)
 			}
 		})

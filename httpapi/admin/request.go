@@ -347,3 +347,16 @@ func BodyProblem(err error) error {
 func badBody(format string, args ...any) error {
 	return httpapi.Problemf(httpapi.ErrBadBody, format, args...)
 }
+
+// JobsTimeout returns how long a list of jobs may wait for other nodes.
+func (r *Request) JobsTimeout() (time.Duration, error) {
+	q, err := r.Query()
+	if err != nil || !q.Has("timeout") {
+		return httpapi.DefaultJobsTimeout, err
+	}
+	timeout, err := httpapi.ParseDuration(q.Get("timeout"))
+	if err != nil || timeout <= 0 || timeout > httpapi.MaxJobsTimeout {
+		return 0, BadQuery("timeout=%.40q: want a positive duration of at most %s", q.Get("timeout"), httpapi.MaxJobsTimeout)
+	}
+	return timeout, nil
+}

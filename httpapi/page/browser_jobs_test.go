@@ -27,10 +27,11 @@ func TestPageShowsRunningJobsBesideTheBar(t *testing.T) {
 		s.jobs.Running = append(s.jobs.Running, httpapi.RunningJob{Name: fmt.Sprint("old-", i), JobWorker: at("farm-0a1b2c3d", "10.0.0.5")})
 	}
 	s.jobs.Unknown = []httpapi.UnknownJobs{{JobWorker: at("farm-99999999", "attic"), Jobs: 2, Reason: "does not respond within 1.5s"}}
+	s.jobs.WaitingIn = map[string]int{outbox.Name: 31}
 	addr := s.serve(t, nil)
 	b.Visit(addr, 1280, 800)
 	b.Want("the list beside the bar", `document.querySelector('.directory .progress + .jobs')`)
-	b.Want("the running job", text(".jobs", `^Films.Alien.mkv\s+on farm-7263717b .host desk., running for 12\smin\s+frame=18211 fps=25`))
+	b.Want("the running job", text(".jobs", `^7 running, 31 waiting\s+Films.Alien.mkv\s+on farm-7263717b .host desk., running for 12\smin\s+frame=18211 fps=25`))
 	b.Want("texts as text", text(".jobs", `<img src=x>.*attempt 2\s+<b>x`))
 	b.Want("the rest", text(".jobs", `old-2\s+on farm-0a1b2c3d .host 10.0.0.5.\s+farm-99999999 .host attic. has 2 jobs.*and 2 more`))
 	for device, width := range map[string]int64{"desktop": 1280, "phone": 360} {
@@ -43,6 +44,36 @@ func TestPageShowsRunningJobsBesideTheBar(t *testing.T) {
 	s.jobs = httpapi.JobList{}
 	s.mu.Unlock()
 	b.Want("no jobs after their end", `!document.querySelector('.jobs')`)
+	b.WantClean(addr)
+}
+
+func TestPageDrawsTheStagesFromLeftToRight(t *testing.T) {
+	b, s := pagetest.Open(t), newHealthyNetwork()
+	workers := []string{"n2", "n3"}
+	s.stages = httpapi.StageList{
+		Stages: []httpapi.StageJobs{
+			{Name: "orders", To: []string{"checked"}, Commands: []string{"<b>check</b>"}, Workers: workers, Running: 1, PerMinute: 310},
+			{Name: "checked", To: []string{"archive"}, Commands: []string{"enrich"}, Workers: workers, Waiting: 412, Failed: 58, IsSlowest: true},
+		},
+		Gaps: []httpapi.StageGap{{Node: "shop-3", Reason: "does not respond"}},
+	}
+	addr := s.serve(t, nil)
+	b.Visit(addr, 1280, 800)
+	b.Want("the first stage", text("#stages", `orders\s+<b>check<.b>.*on n2, n3\s+0 waiting\s*1 running\s*0 failed\s*310 done per minute`))
+	b.Want("the second stage", text("#stages", `checked\s*slowest\s+enrich.*\s+412 waiting\s*0 running\s*58 failed`))
+	b.Want("the silent site", text("#stages", `shop-3 does not respond`))
+	b.Want("one row from left to right", `[...document.querySelectorAll('#stages li')].map((li) => li.getBoundingClientRect())
+		.every((box, i, all) => all.length === 3 && (i === 0 || (box.left >= all[i - 1].right && box.top < all[0].bottom)))`)
+	for device, width := range map[string]int64{"desktop": 1280, "phone": 360} {
+		b.Run(chromedp.EmulateViewport(width, 800))
+		b.Want("no horizontal overflow", `document.documentElement.scrollWidth <= innerWidth`)
+		b.Shot("stages-" + device)
+	}
+
+	s.mu.Lock()
+	s.stages = httpapi.StageList{}
+	s.mu.Unlock()
+	b.Want("no section without stages", `document.querySelector('#stages').hidden`)
 	b.WantClean(addr)
 }
 

@@ -110,13 +110,13 @@ func TestPageShowsRetainedFiles(t *testing.T) {
 	s.sites = []httpapi.Site{{Name: "van", NodeID: "van-id", Version: "v0.5.0", Status: httpapi.StatusOK, LastContact: time.Now(), Retained: httpapi.Retained{Files: 30, OldestS: 600}}}
 	addr := s.serve(t, nil)
 	b.Visit(addr, 1280, 800)
-	b.Want("the total", text("#summary", `Queued\s+0\s.*Not processed\s+1,230\s+oldest 10 min · 2\sfailed`))
+	b.Want("the total", text("#summary", `Queued\s+0\s.*Retained\s+1,230\s+1,228 waiting or running, 2\sfailed, oldest 10 min`))
 	click(b, "#tab-nodes")
 	click(b, "#nodes summary")
-	b.Want("the queue", text("#nodes", `1,200 delivered and not processed, oldest 4 min, 2\sfailed\s+<b>a.json has failed: exit code 65.*dead ls`))
+	b.Want("the queue", text("#nodes", `1,200 retained: 1,198 waiting or running, 2\sfailed, oldest 4 min\s+<b>a.json has failed: exit code 65.*dead ls`))
 	b.Shot("retained")
 	click(b, "#view-sites")
-	b.Want("the site", text("#sites", `30 not processed, oldest 10 min`))
+	b.Want("the site", text("#sites", `30 retained: 30 waiting or running, oldest 10 min`))
 	b.WantClean(addr)
 }
 

@@ -55,8 +55,9 @@ type QueueRow struct {
 	In          []OutboxQueue `json:"in"`    // the queues that have files, or a problem with retained files
 	Nodes       []string      `json:"nodes"` // ids of the nodes that have this queue
 	Work        Workload      `json:"work,omitzero"`
-	// WorkerOf is as in [httpapi.Site]. Workers is set if the row is the sum of the queues for such workers.
+	// WorkerOf and Host are as in [httpapi.Site]. Workers is set if the row is the sum of the queues for such workers.
 	WorkerOf string       `json:"worker_of,omitempty"`
+	Host     string       `json:"host,omitempty"`
 	Workers  WorkerCounts `json:"workers,omitempty"`
 	// Vanished replaces Unreachable for such a worker, unless its site has a problem.
 	Vanished bool `json:"vanished,omitempty"`
@@ -185,6 +186,7 @@ func (s *survey) collectorRows() map[string]*QueueRow {
 func (r *QueueRow) setReachability(c httpapi.ClusterCollector, site *SiteRow, failure *httpapi.Target) {
 	if site != nil && site.WorkerOf != "" {
 		r.WorkerOf = site.WorkerOf
+		r.Host = site.Host
 		r.lastContact = site.LastContact
 		if isTroubled(site.Status) {
 			r.WorkerProblem = site.Condition

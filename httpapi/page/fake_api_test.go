@@ -2,6 +2,7 @@ package page
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -16,7 +17,13 @@ import (
 
 func (s *fakeNetwork) adminConfig(authorize httpapi.Authorize) admin.Config {
 	table := func() fsm.Table { return s.rights }
-	return admin.Config{Authorize: authorize, At: s.At, Page: New(Config{Network: s, Table: table, Authorize: authorize, CacheTime: time.Millisecond})}
+	stages := func(context.Context) httpapi.StageList {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.stages
+	}
+	page := New(Config{Network: s, Stages: stages, Table: table, Authorize: authorize, CacheTime: time.Millisecond})
+	return admin.Config{Authorize: authorize, At: s.At, Page: page}
 }
 
 // handlers returns the routes of the admin API that the page's scripts use.

@@ -28,6 +28,7 @@ type fakeNetwork struct {
 	queried []string // names of the sites that were queried
 	dead    []httpapi.DeadFile
 	jobs    httpapi.JobList
+	stages  httpapi.StageList
 	surveys int
 	changes []string // the changes that the page requested
 }

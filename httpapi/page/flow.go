@@ -78,6 +78,7 @@ type End struct {
 	Linked bool `json:"linked,omitempty"`
 	// WorkerOf is as in [httpapi.Site]. A group has it if all members are workers of one invitation.
 	WorkerOf string `json:"worker_of,omitempty"`
+	Host     string `json:"host,omitempty"`     // of a single such worker
 	Vanished int    `json:"vanished,omitempty"` // members whose status is vanished
 
 	stages []string // the clusters after an inbox, or before a sender

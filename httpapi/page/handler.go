@@ -12,6 +12,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -41,6 +42,8 @@ const defaultCacheTime = 2 * time.Second
 // Config configures the page.
 type Config struct {
 	Network Network
+	// Stages returns the jobs of the network by stage. It may be nil.
+	Stages func(context.Context) httpapi.StageList
 	// Table returns the table with the rights of the sites. If it is nil, the page knows no invitations.
 	Table func() fsm.Table
 	// Authorize determines only whether the page offers actions to a viewer. Nil allows everything.
@@ -187,10 +190,17 @@ func (h *handler) currentSurvey(ctx context.Context) (*survey, error) {
 	if h.cfg.Table != nil {
 		rights = h.cfg.Table()
 	}
+	var stages httpapi.StageList
+	var asking sync.WaitGroup
+	if h.cfg.Stages != nil {
+		asking.Go(func() { stages = h.cfg.Stages(ctx) })
+	}
 	s, err := takeSurvey(ctx, h.cfg.Network, rights, h.last)
+	asking.Wait()
 	if err != nil {
 		return nil, err
 	}
+	s.stages = stages
 	h.last = s
 	return s, nil
 }

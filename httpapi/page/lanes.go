@@ -205,6 +205,7 @@ func (p laneParts) lane(c ClusterRow) Lane {
 		end.Work = q.Work
 		end.stages = q.worker.next
 		end.WorkerOf = q.WorkerOf
+		end.Host = q.Host
 		if q.Vanished {
 			end.Status = statusVanished
 			end.Vanished = 1

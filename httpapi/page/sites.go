@@ -48,8 +48,9 @@ type SiteRow struct {
 	RetainedFor int `json:"retained_for,omitempty"`
 	// Late has the names of the expectations whose file is overdue from the site.
 	Late []string `json:"late,omitempty"`
-	// WorkerOf is as in [httpapi.Site]. Workers is set if the row is the sum of such workers.
+	// WorkerOf and Host are as in [httpapi.Site]. Workers is set if the row is the sum of such workers.
 	WorkerOf string       `json:"worker_of,omitempty"`
+	Host     string       `json:"host,omitempty"`
 	Workers  WorkerCounts `json:"workers,omitempty"`
 	spool.Condition
 
@@ -137,6 +138,7 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 		row.setClusters(site, slices.Compact(collects[site.NodeID]))
 		row.Revoked = site.Revoked
 		row.WorkerOf = site.WorkerOf
+		row.Host = site.Host
 		if site.Revoked {
 			row.lockedOut = "the site's token was revoked"
 		} else if site.TokenExpires != nil && now.After(*site.TokenExpires) {
@@ -278,6 +280,7 @@ func (p laneParts) addSite(site SiteRow, rates arrivals) {
 	for _, q := range site.sends {
 		end := End{Kind: kindSite, Name: site.Name, Count: 1, Status: spool.StatusOK, Files: site.queuedFor(q)}
 		end.WorkerOf = site.WorkerOf
+		end.Host = site.Host
 		if site.Status == statusVanished {
 			end.Status = statusVanished
 			end.Vanished = 1

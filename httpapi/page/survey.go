@@ -80,6 +80,7 @@ type survey struct {
 	clusters httpapi.Clusters
 	rights   fsm.Table // for its invitations; may be empty
 	sites    []SiteRow
+	stages   httpapi.StageList
 
 	// lastSeen holds the last response of each node, by id. The diagram and the chart use it for a
 	// node that is down.

@@ -20,6 +20,8 @@ type View struct {
 	Problems List[Problem] `json:"problems"` // worst first; a filter never hides a problem
 	Flow     Flow          `json:"flow"`
 	Chart    Chart         `json:"chart"`
+	// Jobs is what `jobs --all` prints, except that only the workers among the sites were asked.
+	Jobs httpapi.StageList `json:"jobs"`
 }
 
 // Summary holds the totals of the network.
@@ -57,6 +59,7 @@ func (s *survey) view(f filter) View {
 		Problems: paginate(s.problems, 0),
 		Flow:     newFlow(s.lanes, f),
 		Chart:    s.chart,
+		Jobs:     s.stages,
 	}
 }
 

@@ -11,8 +11,11 @@ import (
 
 // Workload is the sum of the unfinished files of some workers. The diagram, the banner and the lists all show it.
 type Workload struct {
-	Workers   int     `json:"workers"`
-	Files     int     `json:"files"`
+	Workers int `json:"workers"`
+	Files   int `json:"files"`
+	// Running and Waiting are the parts of Files whose states are known.
+	Running   int     `json:"running"`
+	Waiting   int     `json:"waiting"`
 	OldestS   float64 `json:"oldest_s"`
 	FilesPerS float64 `json:"files_per_s"` // finished files
 	// Delay is the worst state of the workers that have files. It is empty if all of them keep up.
@@ -30,6 +33,10 @@ func workloadOf(spools ...httpapi.Spool) (sum Workload) {
 			continue
 		}
 		one := Workload{Workers: 1, Files: sp.Work.Files, OldestS: sp.Work.OldestS, FilesPerS: sp.Work.FilesPerS}
+		if sp.Work.KnowsRunning() {
+			one.Running = sp.Work.Running
+			one.Waiting = sp.Work.Files - sp.Work.Running
+		}
 		if one.Files > 0 && sp.Work.State != httpapi.WorkOK {
 			one.Delay = sp.Work.State
 			one.Delayed = 1
@@ -46,6 +53,8 @@ func workloadOf(spools ...httpapi.Spool) (sum Workload) {
 func (w Workload) plus(other Workload) Workload {
 	w.Workers += other.Workers
 	w.Files += other.Files
+	w.Running += other.Running
+	w.Waiting += other.Waiting
 	w.OldestS = max(w.OldestS, other.OldestS)
 	w.FilesPerS += other.FilesPerS
 	w.Stopped += other.Stopped

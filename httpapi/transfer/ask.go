@@ -43,7 +43,7 @@ var stateCodes = []spool.ProcessingState{
 
 // workerStateCodes continues stateCodes for the response to a worker's action.
 var workerStateCodes = slices.Concat(stateCodes, []spool.ProcessingState{
-	spool.ProcessingWithdrawn, spool.ProcessingWithdrawnInDoubt, spool.ProcessingOutputPending,
+	spool.ProcessingRecalled, spool.ProcessingRecalledInDoubt, spool.ProcessingOutputPending,
 })
 
 // askedKey is one file of a query.

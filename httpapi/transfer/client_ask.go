@@ -40,23 +40,17 @@ func (c *Client) Ask(ctx context.Context, to link.Endpoint, cluster string, keys
 	if err != nil {
 		return nil, badOffer(err)
 	}
-	states, _, err := c.askAt(ctx, to, "", cluster, sorted)
+	states, _, err := c.askWith(ctx, c.newRequest(methodAsk, to, ""), to, cluster, sorted, 0)
 	return states, err
 }
 
-// askAt sends a query to a path. It returns the states in the caller's order, and the load if the response has one.
-func (c *Client) askAt(
-	ctx context.Context, to link.Endpoint, path, cluster string, keys []askedKey,
-) ([]spool.Processing, *spool.Load, error) {
-	return c.askWith(ctx, c.newRequest(methodAsk, to, path), to, cluster, keys, firstByteTimeout+time.Duration(len(keys))*perPart)
-}
-
-// askWith is like askAt for a prepared request.
+// askWith sends a query that the collector may hold for some time. It returns the states in the caller's order, and the
+// load if the response has one.
 func (c *Client) askWith(
-	ctx context.Context, req *http.Request, to link.Endpoint, cluster string, keys []askedKey, timeout time.Duration,
+	ctx context.Context, req *http.Request, to link.Endpoint, cluster string, keys []askedKey, hold time.Duration,
 ) ([]spool.Processing, *spool.Load, error) {
 	query := encodeQuery(keys)
-	resp, body, err := c.sendQuery(ctx, req, to, cluster, query, timeout)
+	resp, body, err := c.sendQuery(ctx, req, to, cluster, query, hold+firstByteTimeout+time.Duration(len(keys))*perPart)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -130,6 +130,7 @@ type CollectorConfig struct {
 // to compare it. A complete file is published even if its sender has disconnected. A Collector is an
 // http.Handler and is safe for concurrent use. It has no background goroutines and needs no Close.
 type Collector struct {
+	awaited awaitedLoad
 	cfg     CollectorConfig
 	origin  *http.CrossOriginProtection
 	slots   chan struct{} // semaphore for batch parts that are staged but not yet published
@@ -308,6 +309,7 @@ func senderOf(r *http.Request, credentials spool.Sender) (requestSender, error) 
 func (c *Collector) attribute(a *spool.Arrival, s requestSender) {
 	a.Sender = s.credentials
 	a.Source = s.source
+	a.Collector = c.cfg.ID
 	a.Confirmed = s.tally.confirmed
 	if c.cfg.NameSender != nil {
 		a.From = c.cfg.NameSender(s.credentials, s.statedName, lastHop(a.Hops))

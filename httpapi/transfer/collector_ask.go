@@ -38,7 +38,8 @@ func (c *Collector) readKeys(r *http.Request, body io.Reader) (query []byte, key
 		return nil, nil, err
 	}
 	query, err = readQuery(body, maxQueryBytes)
-	asksForLoad := len(query) == 0 && actionOf(r) == spool.WorkerInspect
+	mayAskForLoad := actionOf(r) == pathFollow || actionOf(r) == pathInspect
+	asksForLoad := mayAskForLoad && len(query) == 0 && orderOf(r) == ""
 	if err != nil || asksForLoad {
 		return nil, nil, err
 	}

@@ -30,7 +30,7 @@ func TestThreatStrangerCannotReachAWorker(t *testing.T) {
 	for _, tc := range []struct {
 		method, path string
 		status       int
-	}{{methodAsk, "/" + string(spool.WorkerInspect), http.StatusForbidden}, {http.MethodHead, "/", http.StatusOK}} {
+	}{{methodAsk, "/" + string(pathFollow), http.StatusForbidden}, {http.MethodHead, "/", http.StatusOK}} {
 		w := httptest.NewRecorder()
 		c.ServeHTTP(w, httptest.NewRequest(tc.method, tc.path, nil))
 		if w.Code != tc.status || w.Header().Get(headerWorker) != "" {

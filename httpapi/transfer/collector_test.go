@@ -43,6 +43,7 @@ func TestPutDelivers(t *testing.T) {
 		wantReceipt(t, status, body, 201, testID, "ein Wort ü.txt", "hello")
 		want := spool.Arrival{
 			Key: testID, Name: "ein Wort ü.txt", Size: 5, Digest: &digest, MTime: mtime, Hops: "n8, n9", PossibleDuplicate: true,
+			Collector: "c1",
 		}
 		if diff := cmp.Diff(want, in.arrivals[0]); diff != "" {
 			t.Errorf("arrival (-want +got):\n%s", diff)

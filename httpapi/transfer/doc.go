@@ -111,18 +111,18 @@
 //
 //	Relay-Worker: unread=12, running=1, finished=340, stopped=0, state=working, slots=4, retrying=0
 //
-// The last two members are absent if both are zero. A worker also accepts a query at /inspect, /withdraw,
-// /withdraw-retries, /restore and /remove, and first applies that [spool.WorkerAction]. The response has Relay-Worker,
-// and may have the states 6 withdrawn, 7 withdrawn-in-doubt and 8 output-pending. The body of /inspect may be empty.
-// Other collectors respond 405.
+// The last two members are absent if both are zero. The limit follows, as in ", limit=8, receiving=1". At its limit, the
+// worker rejects a new file with 503 "at-limit".
 //
-// A worker with the option `max_unfinished` appends ", limit=8, receiving=1". At its limit, it rejects a new file with
-// 503 "at-limit". With "Relay-Await: <[spool.Load.Fingerprint]>", it holds a request to /inspect until its load differs,
-// for up to 25 s.
+// A worker also accepts a query at /follow, whose body may be empty; see [spool.Follow]. With
+// "Relay-Await: <[spool.Load.Fingerprint]>" and "Relay-Hold: <milliseconds>", it holds the request until its load differs,
+// for up to 25 s. With "Relay-Order: recall", "recall-retries", "remove" or "restore", it applies that [spool.WorkerAction]
+// and responds at once. The response has Relay-Worker, and may have the states 6 recalled and 7 recalled-in-doubt. Other
+// collectors respond 405.
 //
-// The inbox of `bucket-relay work` then appends ", tries=10, asking=1". Its held request also ends when asking rises, and
-// after 1 s while asking is positive. Its /remove and /discard delete a job in any state. They respond 503 while the job's
-// command has not ended.
+// The inbox of `bucket-relay work` appends ", tries=10, asking=1". Its held request also ends when asking rises, and
+// after 1 s while asking is positive. The order "remove" and /discard delete a job in any state. They get 503 while the
+// job's command has not ended.
 //
 // # Jobs
 //
@@ -134,7 +134,7 @@
 //	jobs    = 1*(state:byte age:uvarint [failure]) checksum:8 bytes
 //	failure = reason:string code:string attempts:uvarint cause:string output:string
 //
-// A state may also be 8, or 9 running. The age is in milliseconds, and only state 3 has a failure. Its cause and its
+// A state may also be 8 output-pending, or 9 running. The age is in milliseconds, and only state 3 has a failure. Its cause and its
 // output have up to 1000 bytes each.
 //
 // A worker that states tries also accepts /progress, /isolate and /release. The response to /progress has another form:

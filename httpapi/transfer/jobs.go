@@ -70,8 +70,8 @@ func (c *Collector) actOnJobs(r *http.Request, body io.Reader) (responseFunc, er
 	}, nil
 }
 
-// actOnJobs sends an action for jobs, and returns them in the order of keys.
-func (c *Client) actOnJobs(
+// Act implements [link.Link.Act]. The request is safe for every kind of collector.
+func (c *Client) Act(
 	ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string,
 ) ([]spool.Job, error) {
 	sorted, err := sortKeys(keys)

@@ -42,11 +42,11 @@ func TestLargestJobsFitIntoAResponse(t *testing.T) {
 			keys = append(keys, spool.ID{Spool: spool.SpoolID{1}, Epoch: 1, Seq: seq}.String())
 		}
 		for _, action := range []spool.WorkerAction{spool.JobExplain, spool.JobProgress, spool.JobWatch} {
-			report, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", action, keys)
+			jobs, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", action, keys)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for i, job := range report.Jobs {
+			for i, job := range jobs {
 				f := job.Failure
 				hasEnds := strings.HasPrefix(f.Cause, keys[i]+"x") && strings.HasSuffix(f.Output, keys[i])
 				if !hasEnds || len(f.Cause+f.Output) != 2*maxFailureBytes || job.Age != time.Hour || f.Attempts != 3 {

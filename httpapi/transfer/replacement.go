@@ -21,6 +21,8 @@ const (
 	ReplacesResults Replacement = "results"
 	// ReplacesJobs means that the inbox is a worker without an order, and that its results replace each other wherever they go.
 	ReplacesJobs Replacement = "jobs"
+	// ReplacesCopiedJobs is like ReplacesJobs, but only for the jobs of a copied directory.
+	ReplacesCopiedJobs Replacement = "copied-jobs"
 )
 
 // stateReplacement responds to an authorized request for the Replacement. A worker may have to ask other inboxes for that.
@@ -42,7 +44,8 @@ func (c *Client) Replacement(ctx context.Context, to link.Endpoint) (Replacement
 	if resp.StatusCode != http.StatusMethodNotAllowed {
 		return ReplacesNothing, errorFromProblem(readProblem(resp, body), false)
 	}
-	if stated := Replacement(resp.Header.Get(headerReplacement)); stated == ReplacesResults || stated == ReplacesJobs {
+	switch stated := Replacement(resp.Header.Get(headerReplacement)); stated {
+	case ReplacesResults, ReplacesJobs, ReplacesCopiedJobs:
 		return stated, nil
 	}
 	return ReplacesNothing, nil

@@ -4,15 +4,14 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/await"
 )
 
 // This file holds both ends of the requests to a worker. doc.go shows their format.
@@ -22,7 +21,7 @@ const (
 	loadFormat   = "unread=%d, running=%d, finished=%d, stopped=%d, state=%s"
 	// slotsFormat follows loadFormat unless both values are zero.
 	slotsFormat = ", slots=%d, retrying=%d"
-	// limitFormat follows if the worker has a limit.
+	// limitFormat follows, unless the worker has version 0.12.0 and no limit.
 	limitFormat = ", limit=%d, receiving=%d"
 	// cacheFormat follows if [spool.Load.IsCache].
 	cacheFormat = ", tries=%d, asking=%d"
@@ -30,15 +29,16 @@ const (
 	maxStated = 1 << 24
 )
 
-var workerActions = []spool.WorkerAction{
-	spool.WorkerInspect, spool.WorkerWithdraw, spool.WorkerWithdrawRetries, spool.WorkerRestore, spool.WorkerRemove,
-}
+var orders = []spool.WorkerAction{spool.WorkerRecall, spool.WorkerRecallRetries, spool.WorkerRemove, spool.WorkerKeep}
 
-// Worker is an inbox whose unread files their sender may withdraw. Its methods must be safe for concurrent use.
+// Worker is an inbox whose unread files their sender may recall. Its methods must be safe for concurrent use, and know files
+// by their idempotency keys.
 type Worker interface {
 	// Load returns the load. ok is false if the inbox cannot count its files.
 	Load() (load spool.Load, ok bool)
-	// Act applies an action to files, which it knows by their idempotency keys.
+	// Inspect returns the load and the states of files. Unlike a query, it renews no lease.
+	Inspect(keys []string) (spool.WorkerReport, error)
+	// Act applies an action to files.
 	Act(action spool.WorkerAction, keys []string) (spool.WorkerReport, error)
 }
 
@@ -110,17 +110,33 @@ func actionOf(r *http.Request) spool.WorkerAction {
 
 // isWorkerRequest reports whether a request has an action that this collector offers.
 func (c *Collector) isWorkerRequest(r *http.Request) bool {
-	return c.cfg.Worker != nil && r.Method == methodAsk && slices.Contains(workerActions, actionOf(r))
+	isOffered := actionOf(r) == pathFollow || slices.Contains(formerPaths, actionOf(r))
+	return c.cfg.Worker != nil && r.Method == methodAsk && isOffered
 }
 
-// act applies the action of a request, and responds with the states of its files and the load.
+// orderOf returns the order that a request to a worker carries, or "".
+func orderOf(r *http.Request) spool.WorkerAction {
+	if path := actionOf(r); slices.Contains(formerOrders, path) {
+		return path
+	}
+	return spool.WorkerAction(r.Header.Get(headerOrder))
+}
+
+// act applies the order of a request, and responds with the states of its files and the load.
 func (c *Collector) act(r *http.Request, body io.Reader) (responseFunc, error) {
 	query, keys, err := c.readKeys(r, body)
 	if err != nil {
 		return nil, err
 	}
-	c.hold(r)
-	report, err := c.cfg.Worker.Act(actionOf(r), keys)
+	var report spool.WorkerReport
+	switch order := orderOf(r); {
+	case order == "":
+		report, err = c.follow(r, keys)
+	case slices.Contains(orders, order):
+		report, err = c.cfg.Worker.Act(order, keys)
+	default:
+		return nil, fmt.Errorf("%w: %s names no order", httpapi.ErrBadHeader, headerOrder)
+	}
 	if err != nil {
 		return nil, unavailable(err)
 	}
@@ -134,15 +150,17 @@ func (c *Collector) act(r *http.Request, body io.Reader) (responseFunc, error) {
 	}, nil
 }
 
-// Act sends an action to a worker, as [link.Link.Act] describes. The request is safe for every kind of collector.
-func (c *Client) Act(
-	ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string,
+// askWorker sends a request that the worker may hold for some time.
+func (c *Client) askWorker(
+	ctx context.Context, req *http.Request, to link.Endpoint, cluster string, keys []string, hold time.Duration,
 ) (report spool.WorkerReport, err error) {
-	if action.IsForJobs() {
-		report.Jobs, err = c.actOnJobs(ctx, to, cluster, action, keys)
-		return report, err
+	var sorted []askedKey
+	if len(keys) > 0 {
+		if sorted, err = sortKeys(keys); err != nil {
+			return report, badOffer(err)
+		}
 	}
-	states, load, err := c.askWorker(ctx, to, cluster, action, keys)
+	states, load, err := c.askWith(ctx, req, to, cluster, sorted, hold)
 	if err != nil {
 		return report, err
 	}
@@ -150,66 +168,4 @@ func (c *Client) Act(
 		return report, &link.Error{Outcome: link.Refused, Code: link.CodeQueryBlocked, Detail: "a proxy has removed the header " + headerWorker}
 	}
 	return spool.WorkerReport{States: states, Load: *load}, nil
-}
-
-func (c *Client) askWorker(
-	ctx context.Context, to link.Endpoint, cluster string, action spool.WorkerAction, keys []string,
-) ([]spool.Processing, *spool.Load, error) {
-	if len(keys) == 0 {
-		return c.askAt(ctx, to, string(action), cluster, nil)
-	}
-	if action == spool.WorkerAwait {
-		return c.awaitLoad(ctx, to, cluster, keys[0])
-	}
-	sorted, err := sortKeys(keys)
-	if err != nil {
-		return nil, nil, badOffer(err)
-	}
-	return c.askAt(ctx, to, string(action), cluster, sorted)
-}
-
-// A worker answers a held poll when its load changes.
-
-const (
-	headerAwait = "Relay-Await"
-	// maxHold is below the idle timeouts of common proxies.
-	maxHold = 25 * time.Second
-	// maxAskingHold applies while a job asks, which the sender may not know yet.
-	maxAskingHold = time.Second
-	// A held poll compares the load after a tenth of the time that it has waited, within these bounds.
-	minHoldPause = 10 * time.Millisecond
-	maxHoldPause = 500 * time.Millisecond
-)
-
-// hold waits while the worker has the load that a request names, for up to maxHold. A job that begins to ask for its
-// sender ends the wait too.
-func (c *Collector) hold(r *http.Request) {
-	known := r.Header.Get(headerAwait)
-	if known == "" || actionOf(r) != spool.WorkerInspect {
-		return
-	}
-	began := time.Now()
-	asking := math.MaxInt
-	for time.Since(began) < maxHold && !c.isClosing() {
-		load, ok := c.cfg.Worker.Load()
-		if !ok || load.Fingerprint() != known || load.Asking > asking {
-			return
-		}
-		asking = load.Asking
-		if asking > 0 && time.Since(began) >= maxAskingHold {
-			return
-		}
-		if !await.Sleep(r.Context(), min(maxHoldPause, max(minHoldPause, time.Since(began)/10))) {
-			return
-		}
-	}
-}
-
-func (c *Collector) isClosing() bool { return c.cfg.IsClosing != nil && c.cfg.IsClosing() }
-
-// awaitLoad implements [spool.WorkerAwait].
-func (c *Client) awaitLoad(ctx context.Context, to link.Endpoint, cluster, known string) ([]spool.Processing, *spool.Load, error) {
-	req := c.newRequest(methodAsk, to, string(spool.WorkerInspect))
-	req.Header.Set(headerAwait, known)
-	return c.askWith(ctx, req, to, cluster, nil, maxHold+firstByteTimeout)
 }

@@ -62,6 +62,10 @@ func (brokenWorker) Act(spool.WorkerAction, []string) (spool.WorkerReport, error
 	return spool.WorkerReport{}, spool.ErrIO
 }
 
+func (brokenWorker) Inspect([]string) (spool.WorkerReport, error) {
+	return spool.WorkerReport{}, spool.ErrIO
+}
+
 func TestBrokenWorkerIsStillAWorker(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
@@ -70,7 +74,7 @@ func TestBrokenWorkerIsStillAWorker(t *testing.T) {
 		if got := header.Get(headerWorker); !strings.HasSuffix(got, "state=failing") {
 			t.Errorf("the receipt has the load %q", got)
 		}
-		_, err := newTestClient(t).Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.WorkerInspect, nil)
+		_, err := newTestClient(t).Follow(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.Follow{})
 		if err == nil || link.ErrorOf(err).Code != "unavailable" {
 			t.Errorf("inspect: %v", err)
 		}
@@ -108,6 +112,10 @@ func (w askingWorker) Load() (spool.Load, bool) {
 }
 
 func (w askingWorker) Act(spool.WorkerAction, []string) (spool.WorkerReport, error) {
+	return w.Inspect(nil)
+}
+
+func (w askingWorker) Inspect([]string) (spool.WorkerReport, error) {
 	load, _ := w.Load()
 	return spool.WorkerReport{Load: load}, nil
 }
@@ -121,9 +129,42 @@ func TestAskingJobEndsAHeldPoll(t *testing.T) {
 		client := newTestClient(t)
 		for _, want := range []time.Duration{maxAskingHold / 4, maxAskingHold} { // the second poll begins while the job asks
 			began := time.Now()
-			report, err := client.Act(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.WorkerAwait, []string{load.Fingerprint()})
+			report, err := client.Follow(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.Follow{Known: load, Hold: spool.MaxHold})
 			if took := time.Since(began); err != nil || report.Load.Asking != 1 || took < want*9/10 || took > 2*want {
 				t.Errorf("after %s: %+v, %v; want %s", took, report.Load, err, want)
+			}
+		}
+	})
+}
+
+func TestWorkerHoldsARequestOnlyAsLongAsItsSenderWants(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := askingWorker{from: time.Now().Add(time.Hour)}
+		s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.cfg.Worker = w })
+		load, _ := w.Load()
+		client := newTestClient(t)
+		for hold, want := range map[time.Duration]time.Duration{0: 0, 3 * time.Second: 3 * time.Second, time.Minute: spool.MaxHold} {
+			began := time.Now()
+			_, err := client.Follow(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.Follow{Known: load, Hold: hold})
+			if took := time.Since(began); err != nil || (took-want).Abs() > 100*time.Millisecond {
+				t.Errorf("a hold of %s has taken %s: %v", hold, took, err)
+			}
+		}
+	})
+}
+
+func TestWorkerRejectsAnOrderThatIsUnknownOrNamesNoFile(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.cfg.Worker = askingWorker{} })
+		for code, f := range map[string]spool.Follow{
+			"bad-header": {Order: "unknown", Keys: []string{"key"}},
+			"bad-body":   {Order: spool.WorkerRemove},
+		} {
+			_, err := newTestClient(t).Follow(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", f)
+			if err == nil || link.ErrorOf(err).Code != code {
+				t.Errorf("%+v: got %v, want %s", f, err, code)
 			}
 		}
 	})

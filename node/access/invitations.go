@@ -38,6 +38,7 @@ type Inviter interface {
 
 // Invitations creates invitations for new sites and for workers, for callers that cannot run `bucket-relay invite`.
 type Invitations struct {
+	Name    string // of this member
 	Tokens  Tokens
 	Network Inviter
 	// ReplaceSite creates the token of a site's next device, and revokes the site's other tokens.
@@ -57,9 +58,9 @@ type siteInvitation struct {
 	Subdirectories bool `json:"subdirectories,omitempty"`
 }
 
-// Handlers returns the handler of the admin API for invitations.
+// Handlers returns the handlers of the admin API for invitations.
 func (in Invitations) Handlers() admin.Handlers {
-	return admin.Handlers{"POST /v1/invitations": func(w http.ResponseWriter, r *admin.Request) error {
+	return admin.Handlers{"POST /v1/stages": in.serveStage, "POST /v1/invitations": func(w http.ResponseWriter, r *admin.Request) error {
 		var req httpapi.InvitationRequest
 		if err := r.Decode(&req); err != nil {
 			return err
@@ -81,7 +82,7 @@ func (in Invitations) invite(r *admin.Request, req httpapi.InvitationRequest) (o
 		return out, err
 	}
 	if req.Work != "" {
-		return in.inviteWorkers(r, req)
+		return in.inviteWorkers(r, req, in.Tokens.NewToken)
 	}
 	if req.Replace {
 		return in.inviteReplacement(r, req)
@@ -288,7 +289,9 @@ func directoriesIn(scopes []string, prefix string) (clusters []string) {
 }
 
 // inviteWorkers creates an invitation for the command work, and the pool if it is missing.
-func (in Invitations) inviteWorkers(r *admin.Request, req httpapi.InvitationRequest) (out httpapi.SiteInvitation, err error) {
+func (in Invitations) inviteWorkers(
+	r *admin.Request, req httpapi.InvitationRequest, newToken func(context.Context, httpapi.TokenRequest) (httpapi.Token, error),
+) (out httpapi.SiteInvitation, err error) {
 	tokenReq, err := workTokenRequest(req)
 	if err != nil {
 		return out, err
@@ -322,7 +325,7 @@ func (in Invitations) inviteWorkers(r *admin.Request, req httpapi.InvitationRequ
 		return out, nil
 	}
 
-	token, err := in.Tokens.NewToken(r.Context(), tokenReq)
+	token, err := newToken(r.Context(), tokenReq)
 	if err != nil {
 		return out, err
 	}

@@ -63,18 +63,11 @@ const MaxScopes = 100
 // because the token would stay valid after the network is closed.
 // The token's network key is never newer than the caller's, because a thief of the old one can forge an admin's token.
 func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out httpapi.Token, err error) {
-	ring, err := t.Ring()
+	ring, err := t.ringFor(ctx)
 	if err != nil {
 		return out, err
 	}
 	caller := peerOf(ctx).caller
-	if caller == "" {
-		return out, fmt.Errorf("%w: creating a token requires authentication; run the command on a node's machine, as a user who can read the local token in its data directory",
-			httpapi.ErrNoToken)
-	}
-	if err := checkCallerKey(ctx, ring); err != nil {
-		return out, err
-	}
 	valid, err := checkRequest(req)
 	if err != nil {
 		return out, err
@@ -90,6 +83,19 @@ func (t Tokens) NewToken(ctx context.Context, req httpapi.TokenRequest) (out htt
 		return out, err
 	}
 	return records.issue(ctx, ring, token, req)
+}
+
+// ringFor returns the network keys if the caller of a request may get a token.
+func (t Tokens) ringFor(ctx context.Context) (*keyring.Ring, error) {
+	ring, err := t.Ring()
+	if err != nil {
+		return nil, err
+	}
+	if peerOf(ctx).caller == "" {
+		return nil, fmt.Errorf("%w: creating a token requires authentication; run the command on a node's machine, as a user who can read the local token in its data directory",
+			httpapi.ErrNoToken)
+	}
+	return ring, checkCallerKey(ctx, ring)
 }
 
 // checkCallerKey rejects a request whose network key was removed after the request was authorized, as while it sent its body.
@@ -109,7 +115,7 @@ func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.T
 		token.Subdirectories = req.Subdirectories
 		token.SendOptions = fsm.SendOptions(req.SendOptions).Edited(nil)
 	}
-	text := ring.Sign(&token, ring.Older(commonKey(ring, rs.member.Members().Members), peerOf(ctx).key))
+	text := ring.Sign(&token, rs.signingKey(ctx, ring))
 	out := httpapi.Token{ID: token.ID, Scopes: token.Scopes, Made: token.Made, Expires: token.Expires, By: peerOf(ctx).caller}
 	if err := rs.PutToken(ctx, out); err != nil {
 		return httpapi.Token{}, err
@@ -134,6 +140,11 @@ func (rs Records) issue(ctx context.Context, ring *keyring.Ring, token keyring.T
 	}
 	out.Text = text
 	return out, nil
+}
+
+// signingKey returns the network key for a token that the caller of a request asks for.
+func (rs Records) signingKey(ctx context.Context, ring *keyring.Ring) keyring.KeyID {
+	return ring.Older(commonKey(ring, rs.member.Members().Members), peerOf(ctx).key)
 }
 
 // CheckRequest returns the error that NewToken would return for a malformed request.

@@ -37,6 +37,11 @@ type InboxOption struct {
 	apply   func(*Collector)
 }
 
+// IsDefaultWithEach reports whether an inbox that `bucket-relay each` serves has the option unless its entry states Off.
+func (o InboxOption) IsDefaultWithEach() bool {
+	return o.Name == OptionProcessed || o.Name == OptionWorker
+}
+
 // InboxOptions returns all options. An option must not name a path or a command.
 func InboxOptions() []InboxOption {
 	return []InboxOption{
@@ -51,6 +56,7 @@ func InboxOptions() []InboxOption {
 		{
 			Name:    OptionWorker,
 			Setting: "worker: true",
+			Off:     "false",
 			apply: func(c *Collector) {
 				c.Worker = true
 				c.Acknowledge = AcknowledgeProcessed
@@ -151,8 +157,12 @@ func (c Collector) options() []string {
 // SendOptions maps a cluster to the [Options] that the centre has chosen for a site's outbox.
 type SendOptions = fsm.SendOptions
 
+// OptionKeep gives a site's outbox an archive in the data directory, and says how long files stay there. The centre
+// never expires an archive that the site has chosen, because that directory may hold other files.
+const OptionKeep = "keep"
+
 // centralSettings are the settings of an outbox that the centre can choose. None may name a path or a command.
-var centralSettings = []string{"ordered", "rate", "send_window"}
+var centralSettings = []string{"ordered", "rate", "send_window", OptionKeep}
 
 // Central returns the options that the centre can choose.
 func (o Options) Central() Options {
@@ -197,7 +207,14 @@ func centralOutbox(o Options) (Uploader, error) {
 	if err != nil {
 		return Uploader{}, err
 	}
-	return c.Uploaders[0], checkAlone(c.Uploaders[0])
+	u := c.Uploaders[0]
+	if keep := o[OptionKeep]; keep != "" { // decode leaves nested settings to its caller
+		u.Keep, err = parseDuration(keep)
+		if err != nil || u.Keep < minKeep {
+			return Uploader{}, fmt.Errorf("keep needs a time of at least 1h, such as 30d, instead of %s", quote(keep))
+		}
+	}
+	return u, checkAlone(u)
 }
 
 // checkAlone validates the settings of an outbox that may lack its directory and rules.
@@ -221,6 +238,11 @@ func (c *Config) resetSendOptions() {
 			settingOf(&c.Uploaders[i], name).SetZero()
 		}
 		c.Uploaders[i].HasCentralWindow = false
+		if slices.Contains(c.source.central[u.Spool], OptionKeep) {
+			c.Uploaders[i].Archive = ""
+			c.Uploaders[i].HasDefaultArchive = false
+			c.Uploaders[i] = c.withDefaultArchive(c.Uploaders[i], fmt.Sprintf("uploaders[%d]", i))
+		}
 	}
 	c.source.central = map[string][]string{}
 }
@@ -275,6 +297,9 @@ func (c *derivation) applySendOption(i int, name string, value reflect.Value) bo
 		return reflect.DeepEqual(own.Interface(), value.Interface())
 	}
 	own.Set(value)
+	if name == OptionKeep {
+		u = c.archivingInDataDir(u)
+	}
 	if startsToExpire := expiresUnsent(u) && !expiresUnsent(c.Uploaders[i]); startsToExpire || checkAlone(u) != nil {
 		return false
 	}
@@ -394,6 +419,9 @@ func (c Config) fixesSendOption(i int, name string) bool {
 	u := c.Uploaders[i]
 	hasOwnValue := !settingOf(&u, name).IsZero() && !slices.Contains(c.source.central[u.Spool], name)
 	isNamed := hasOwnValue || c.source.positions.given(fmt.Sprintf("uploaders[%d].%s", i, name))
+	if name == OptionKeep {
+		isNamed = u.Copy != "" || u.ListedArchive() != "" || c.source.positions.given(fmt.Sprintf("uploaders[%d].after", i))
+	}
 	servesOthers := len(u.Nexthop.Clusters()) > 1
 	return isNamed || servesOthers || c.Managed.Off
 }

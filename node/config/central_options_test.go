@@ -2,7 +2,10 @@ package config
 
 import (
 	"fmt"
+	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
@@ -31,6 +34,8 @@ func TestFixedOptionsPredictWhichChangesHaveNoEffect(t *testing.T) {
 		{outbox("a", ", rate: 2KB/s"), send("rate", "2000B/s"), ""},
 		{outbox("a", ", send_window: [Sun]"), send("send_window", "Sat"), "send:a:[send_window]"},
 		{outbox("a", ", send_window: [Sun]"), send("send_window", "Sun"), ""},
+		{outbox("a", ""), send("keep", "7d"), ""},
+		{outbox("a", ", after: delete"), send("keep", "7d"), "send:a:[keep]"},
 		{outbox("a", ", ordered: true"), send("ordered", ""), "send:a:[ordered]"},
 		{outbox("a", ", max_age: 1h"), send("ordered", "true"), "send:a:[ordered]"},
 		{outbox("[a, other]", ""), send("rate", "3KB/s"), "send:a:[rate]"},
@@ -53,5 +58,26 @@ func TestFixedOptionsPredictWhichChangesHaveNoEffect(t *testing.T) {
 		if fixed := c.FixedOptions()["collect:b"]; len(fixed) > 5 {
 			t.Errorf("%s: a member would ignore %v", tc.settings, fixed)
 		}
+	}
+}
+
+func TestCentreExpiresOnlyAnArchiveThatItHasCreated(t *testing.T) {
+	plain := keyring.Token{ID: "t", Scopes: []string{"send:a"}}
+	keeping := plain
+	keeping.SendOptions = SendOptions{"a": {OptionKeep: "7d"}}
+	const outbox = "uploaders: [ { spool: own, nexthop: [ { match: '', cluster: a } ]%s } ]\n"
+
+	for _, settings := range []string{withBaseDir, fmt.Sprintf(outbox, "")} {
+		c, _ := mustLoadSite(t, keeping, settings)
+		if u := c.Uploaders[0]; u.Keep != 7*24*time.Hour || !strings.HasPrefix(u.Archive, c.DataDir) {
+			t.Errorf("%s: the archive %q keeps files for %v", settings, u.Archive, u.Keep)
+		}
+		if u := c.WithRights(plain).Uploaders[0]; u.Keep != 0 || u.Archive != "" {
+			t.Errorf("%s: after no-keep, the archive %q keeps files for %v", settings, u.Archive, u.Keep)
+		}
+	}
+	c, dir := mustLoadSite(t, keeping, fmt.Sprintf(outbox, ", after: { archive: sent }"), "sent")
+	if u := c.Uploaders[0]; u.Keep != 0 || u.Archive != filepath.Join(dir, "sent") {
+		t.Errorf("the site's own archive %q keeps files for %v", u.Archive, u.Keep)
 	}
 }

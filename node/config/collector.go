@@ -49,13 +49,16 @@ type Collector struct {
 	// Numbered puts a rising number in front of each file's name. It excludes Subdirectories, BySender and
 	// any OnConflict but "suffix".
 	Numbered bool `setting:"numbered"`
-	// Acknowledge says when a sender may delete a file: [AcknowledgePublished], the default, or
-	// [AcknowledgeProcessed], which excludes the OnConflict "replace".
+	// Acknowledge says when a sender may delete a file: [AcknowledgePublished], or [AcknowledgeProcessed], which excludes
+	// the OnConflict "replace". The default is empty, and means the former unless [Collector.Served] applies.
 	Acknowledge Acknowledge `setting:"acknowledge"`
 	// Worker makes the inbox part of a pool, in which senders move unfinished files to the workers that need them.
 	// It implies [AcknowledgeProcessed], and the mode one for a new cluster.
 	Worker bool `setting:"worker"`
-	// MaxUnfinished leaves further files with their senders while a worker has this many. The default, 0, is no limit.
+	// DeclinesWorker is set if the entry states `worker: false`, which [Collector.Served] respects.
+	DeclinesWorker bool `setting:"worker,stated"`
+	// MaxUnfinished leaves further files with their senders while a worker has this many. The default, 0, is like
+	// UnfinishedAuto, but applies only to outboxes.
 	MaxUnfinished UnfinishedLimit `setting:"max_unfinished"`
 	// FileMode is the mode of published files. It must allow the consumer to read them. The default
 	// is 0640.
@@ -89,6 +92,21 @@ const (
 // SupportsProcessed reports whether the file system of dir is suitable for [AcknowledgeProcessed].
 func SupportsProcessed(dir string) bool { return inbox.CheckTags(dir) == nil }
 
+// Served returns the settings that are in force while `bucket-relay each` serves the inbox. mode is that of its cluster.
+// The caller must check [SupportsProcessed].
+//
+// A numbered inbox becomes no worker, because the files behind a failed one would use up the worker's limit.
+func (c Collector) Served(mode fsm.Mode) Collector {
+	if c.Acknowledge == AcknowledgePublished || c.KeepsFiles() {
+		return c
+	}
+	c.Acknowledge = AcknowledgeProcessed
+	if mode == fsm.ModeOne && !c.DeclinesWorker && !c.Numbered {
+		c.Worker = true
+	}
+	return c
+}
+
 // HasDirectories reports whether the collector publishes files below the root of its inbox.
 func (c Collector) HasDirectories() bool { return c.Subdirectories || c.BySender }
 
@@ -121,7 +139,7 @@ func (c Config) ListedCollectors() []Collector {
 }
 
 func defaultCollector() Collector {
-	return Collector{Acknowledge: AcknowledgePublished, FileMode: 0o640}
+	return Collector{FileMode: 0o640}
 }
 
 // defaultAddress is the listen address of a collector without a configured address.
@@ -255,7 +273,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 
 // checkAcknowledge validates the setting acknowledge against the other settings and the inbox's file system.
 func checkAcknowledge(k checker, col Collector) {
-	if col.Acknowledge != "" || k.given("acknowledge") { // a program that builds a Config may leave it empty
+	if col.Acknowledge != "" || k.given("acknowledge") {
 		k.oneOf("acknowledge", string(col.Acknowledge), string(AcknowledgePublished), string(AcknowledgeProcessed))
 	}
 	if col.Worker && col.Acknowledge == AcknowledgePublished {
@@ -377,11 +395,13 @@ func (c Config) warnOfOwnResults(k checker, u Uploader) {
 	}
 }
 
-// withWorker returns the collector with the setting that Worker implies, unless its entry states that setting.
+// withWorker returns the collector with the setting that Worker implies, unless its entry states that setting. It also sets
+// DeclinesWorker.
 func (c Collector) withWorker(isGiven func(setting string) bool) Collector {
 	if c.Worker && !isGiven("acknowledge") {
 		c.Acknowledge = AcknowledgeProcessed
 	}
+	c.DeclinesWorker = !c.Worker && isGiven("worker")
 	return c
 }
 

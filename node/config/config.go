@@ -28,7 +28,8 @@ const (
 //
 // The tag "setting" of a field gives its name in the report of a reload, or is "-". A setting of the node
 // needs a restart unless the tag has the option "reload". The option "inline" stands for the settings of a
-// nested struct. All settings of an [Uploader] or a [Collector] are reloadable.
+// nested struct, and "stated" marks a field that only says whether the file has the setting before it. All settings of an
+// [Uploader] or a [Collector] are reloadable.
 type Config struct {
 	// File is the path of the configuration file as it was given, or empty if there is none.
 	File string `setting:"-"`

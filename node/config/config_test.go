@@ -152,9 +152,9 @@ tests:
 		t.Errorf("uploader = %+v", u)
 	}
 	want := []Collector{
-		{ID: "one", Cluster: "c1", Address: "0.0.0.0", Port: 10100, Spool: filepath.Join(dir, "in"), OnConflict: "reject", Acknowledge: AcknowledgePublished,
+		{ID: "one", Cluster: "c1", Address: "0.0.0.0", Port: 10100, Spool: filepath.Join(dir, "in"), OnConflict: "reject",
 			FileMode: 0o600, FileGroup: "0", MaxFileBytes: 2 << 30},
-		{ID: "two", Cluster: "c2", Address: "127.0.0.1", Port: 10101, Spool: filepath.Join(dir, "in2"), Acknowledge: AcknowledgePublished,
+		{ID: "two", Cluster: "c2", Address: "127.0.0.1", Port: 10101, Spool: filepath.Join(dir, "in2"),
 			FileMode: 0o644},
 	}
 	if diff := cmp.Diff(want, c.Collectors); diff != "" {

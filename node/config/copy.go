@@ -20,6 +20,8 @@ const (
 	RoleCopy = "the copied directory"
 	// CopiesDir is the directory in data_dir that has the default outboxes of copied directories.
 	CopiesDir = "copies"
+	// ArchivesDir is the directory in data_dir that has the default archives.
+	ArchivesDir = "archives"
 
 	defaultCopyBuffer = 1 << 30
 	minCopyBuffer     = 1 << 20

@@ -239,7 +239,8 @@ func (s Schema) unknown(word string) error {
 		return fmt.Errorf("%s is not an option of %s; it belongs to %s", quote(word), s.Noun, flag)
 	}
 	if s.zero("keep") != nil && strings.TrimPrefix(optionName(word), "no_") == "archive" {
-		return fmt.Errorf("%s is not an option of %s; on the outbox's machine, use the flag --archive DIRECTORY or --no-archive", quote(word), s.Noun)
+		return fmt.Errorf("%s is not an option of %s; on the outbox's machine, use the flag --archive DIRECTORY or --no-archive; "+
+			"the centre can set keep=TIME", quote(word), s.Noun)
 	}
 	if end := strings.IndexAny(word, ": "); end > 0 && s.zero(optionName(word[:end])) != nil {
 		return fmt.Errorf("%s %w of %s; a value follows =, as in %s=VALUE", quote(word), ErrUnknownOption, s.Noun, word[:end])
@@ -322,6 +323,9 @@ func (c Collector) ChosenOptions() []string {
 		defaults.Subdirectories = true
 	}
 	o := InboxSchema().without("an inbox", "id", "address", "port").differences(reflect.ValueOf(c), reflect.ValueOf(defaults))
+	if c.DeclinesWorker {
+		o[OptionWorker] = "false"
+	}
 	return append(short, o.Words()...)
 }
 

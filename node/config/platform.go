@@ -196,11 +196,15 @@ func (c Config) withDefaultArchive(u Uploader, path string) Uploader {
 	if !c.isOnWindows() || u.Copy != "" || u.Archive != "" || deletes {
 		return u
 	}
-	u.Archive = filepath.Join(c.DataDir, "archives", c.dirID(u.Spool))
-	u.HasDefaultArchive = true
 	if !hasKeep {
 		u.Keep = defaultKeep
 	}
+	return c.archivingInDataDir(u)
+}
+
+func (c Config) archivingInDataDir(u Uploader) Uploader {
+	u.Archive = filepath.Join(c.DataDir, ArchivesDir, c.dirID(u.Spool))
+	u.HasDefaultArchive = true
 	return u
 }
 

@@ -81,6 +81,7 @@ func (u Uploader) SameButRules(v Uploader) bool {
 type settingField struct {
 	name       string
 	reloadable bool
+	isStated   bool // the field only tells a stated default from a missing setting, whose value is in another field
 	value      reflect.Value
 }
 
@@ -96,7 +97,12 @@ func taggedFields(v reflect.Value) (all []settingField) {
 		case option == "inline":
 			all = append(all, taggedFields(value)...)
 		case field.IsExported() && name != "-":
-			all = append(all, settingField{cmp.Or(name, field.Name), option == "reload", value})
+			all = append(all, settingField{
+				name:       cmp.Or(name, field.Name),
+				reloadable: option == "reload",
+				isStated:   option == "stated",
+				value:      value,
+			})
 		}
 	}
 	return all
@@ -132,7 +138,7 @@ func changedSettings[T Config | Uploader | Collector](before, after T) (names []
 			names = append(names, s.name)
 		}
 	}
-	return names
+	return slices.Compact(names)
 }
 
 // patternText returns the source text of e, or nil if e is nil.

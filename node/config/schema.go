@@ -90,7 +90,7 @@ func ExpectSchema() Schema {
 // simpleFields returns the fields of an entry that can be options.
 func (s Schema) simpleFields(entry reflect.Value) []settingField {
 	return slices.DeleteFunc(taggedFields(entry), func(f settingField) bool {
-		return f.value.Kind() == reflect.Struct || slices.Contains(s.reserved, f.name)
+		return f.value.Kind() == reflect.Struct || f.isStated || slices.Contains(s.reserved, f.name)
 	})
 }
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// UnfinishedLimit is the most files that a worker's inbox holds unread or running. Zero means no limit.
+// UnfinishedLimit is the most files that a worker's inbox holds unread or running. Zero means the default.
 type UnfinishedLimit int
 
 // UnfinishedAuto derives the limit from the slots and the pace of the inbox's consumer.

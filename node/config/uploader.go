@@ -80,7 +80,7 @@ type Uploader struct {
 	// Archive is the absolute path of an existing directory that keeps delivered files. If it is
 	// empty, the default, delivered files are deleted.
 	Archive string `setting:"after"`
-	// HasDefaultArchive is set if Archive is the default on Windows, which the node creates in data_dir.
+	// HasDefaultArchive is set if Archive is in data_dir, where the node creates it: on Windows, or for [OptionKeep].
 	HasDefaultArchive bool `setting:"-"`
 	// Keep is how long a file stays in the archive. The default, 0, means forever. Other values
 	// must be at least minKeep, and the archive must then hold no other files.

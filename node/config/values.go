@@ -105,18 +105,20 @@ func parsed[T any](r *reader, to *T, want, remedy string, parse func(string) (T,
 
 // duration reads a duration such as 30s or 30d.
 func (r *reader) duration(to *time.Duration) decodeFunc {
-	return parsed(r, to, "a duration such as 30s", "use a number with a unit, such as 500ms, 30s, 5m, 72h or 30d", func(s string) (time.Duration, error) {
-		if days, ok := strings.CutSuffix(s, "d"); ok {
-			if n, err := strconv.ParseUint(days, 10, 16); err == nil { // 16 bits of days cannot overflow a Duration
-				return time.Duration(n) * 24 * time.Hour, nil
-			}
+	return parsed(r, to, "a duration such as 30s", "use a number with a unit, such as 500ms, 30s, 5m, 72h or 30d", parseDuration)
+}
+
+func parseDuration(s string) (time.Duration, error) {
+	if days, ok := strings.CutSuffix(s, "d"); ok {
+		if n, err := strconv.ParseUint(days, 10, 16); err == nil { // 16 bits of days cannot overflow a Duration
+			return time.Duration(n) * 24 * time.Hour, nil
 		}
-		d, err := time.ParseDuration(s)
-		if err != nil {
-			err = fmt.Errorf("%s is not a duration", quote(s))
-		}
-		return d, err
-	})
+	}
+	d, err := time.ParseDuration(s)
+	if err != nil {
+		err = fmt.Errorf("%s is not a duration", quote(s))
+	}
+	return d, err
 }
 
 // size reads a number of bytes.

@@ -34,7 +34,7 @@
 //
 // A retained file can have several "delivered" events, because its sender asks for the receipt again after
 // a restart and sends the file again to a replaced inbox. Its outcome is a later event of the same [Entry].
-// A move between workers is "moved" and "delivered" at the sender, "received" at the taker and "withdrawn" at the donor.
+// The recall of a job is "moved" at the sender, and "withdrawn" at the worker.
 //
 // A gap is a line of kind "missed" with the period in "at" and "until", followed by a line of kind
 // "resumed". Unreadable lines, and segments that are missing or too short, are gaps too.

@@ -26,7 +26,7 @@ const (
 	Moved     Kind = "moved"     // moved to another queue or worker
 	Removed   Kind = "removed"   // an operator removed the file or its queue, or the job is outdated
 	Vanished  Kind = "vanished"  // disappeared from its queue for an unknown reason
-	Withdrawn Kind = "withdrawn" // deleted unread by a worker, because another worker has it
+	Withdrawn Kind = "withdrawn" // deleted unread by a worker, because its sender has recalled it
 
 	// The sender of a retained file has learned what the consumer did with it.
 	Processed Kind = "processed" // the consumer has finished with the file
@@ -78,7 +78,7 @@ type Event struct {
 	// from a copy of an earlier file with the same content. Events of 0.5.0 lack it.
 	MTime int64 `json:"mtime,omitempty"`
 	// Superseded reports that the inbox has kept a newer version instead of the delivered or received file, or that a
-	// newer version or a resend has ended a discarded job.
+	// newer version or a resend has ended a discarded or removed job.
 	Superseded bool `json:"superseded,omitempty"`
 	// Winner is as in [spool.Receipt].
 	Winner string `json:"winner,omitempty"`

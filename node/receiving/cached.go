@@ -15,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -37,17 +36,6 @@ func (r *role) useCache(life context.Context, jobs *cache.Jobs, dropResults func
 	r.abandoner = &abandoner{role: r, life: life, dropResults: dropResults}
 }
 
-// journal implements inbox.Journal. In the inbox of `work`, only the runner's record means processed.
-func (r *role) journal(dir disk.Dir, taken []inbox.Taken) ([]spool.Processing, error) {
-	states, err := eachJournal(dir, taken)
-	for i := range states {
-		if r.cache != nil && states[i].State == spool.ProcessingDone {
-			states[i] = r.cache.StateOfAbsent(taken[i].ID)
-		}
-	}
-	return states, err
-}
-
 // cachingInbox reports uploads and queries to the cache of its role.
 type cachingInbox struct {
 	observedInbox
@@ -55,6 +43,9 @@ type cachingInbox struct {
 }
 
 func (in cachingInbox) Begin(a spool.Arrival) (spool.Staging, error) {
+	if err := in.role.prepareFor(a.Key); err != nil {
+		return nil, err
+	}
 	staging, err := in.observedInbox.Begin(a)
 	if err == nil {
 		in.role.recordUpload(a.Key)
@@ -63,6 +54,9 @@ func (in cachingInbox) Begin(a spool.Arrival) (spool.Staging, error) {
 }
 
 func (in cachingInbox) Resume(a spool.Arrival, offset int64) (spool.Staging, error) {
+	if err := in.role.prepareFor(a.Key); err != nil {
+		return nil, err
+	}
 	staging, err := in.observedInbox.Resume(a, offset)
 	if err == nil {
 		in.role.recordUpload(a.Key)
@@ -80,8 +74,22 @@ func (in cachingInbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {
 	if isNews := in.retention.settled(id, watermarks); isNews {
 		keys := slices.DeleteFunc(in.outcomes.all(), in.retention.mayBeRetained)
 		in.role.cache.Exempt(trackingIDs(keys...)...)
+		if len(keys) > 0 {
+			_ = in.role.prepareFor(keys[0]) // the next upload of that sender reports a failure
+		}
 	}
 	in.trackingInbox.Settle(id, watermarks)
+}
+
+// prepareFor makes the worker durable if it is about to have the only copy of a file.
+func (r *role) prepareFor(key string) error {
+	if r.retention.mayBeRetained(key) {
+		return nil
+	}
+	if err := r.syncs.End(); err != nil {
+		return fmt.Errorf("%w: sync the worker's directory: %w", spool.ErrUnavailable, err)
+	}
+	return nil
 }
 
 // recordUpload is called when an upload begins, because the runner may see the file before its publication is reported.
@@ -123,8 +131,8 @@ type abandoner struct {
 	index       each.DeadIndex
 }
 
-// abandon durably deletes jobs. removeWaiting must delete the jobs that are unread, withdrawn or await a retry.
-func (a *abandoner) abandon(keys []string, removeWaiting func() error) error {
+// abandon durably deletes jobs. scope applies to the jobs that wait.
+func (a *abandoner) abandon(keys []string, scope inbox.Recall) error {
 	ids, err := inbox.TrackingIDs(keys)
 	if err != nil || len(ids) == 0 {
 		return err
@@ -134,7 +142,8 @@ func (a *abandoner) abandon(keys []string, removeWaiting func() error) error {
 	for { // the runner may claim one of the jobs meanwhile, and then deletes it
 		if isRunning := a.role.cache.Abandon(ids...); !isRunning {
 			states, err := unlessStalled(&a.role.monitor, func() ([]spool.Processing, error) {
-				if err := errors.Join(removeWaiting(), a.removeEnded(ids)); err != nil {
+				_, err := a.role.inbox.Load().Recall(keys, scope)
+				if err := errors.Join(err, a.removeEnded(ids)); err != nil {
 					return nil, err
 				}
 				return a.role.inbox.Load().States(keys)
@@ -182,6 +191,7 @@ func (j *jobs) changeCached(ctx context.Context, action spool.WorkerAction, keys
 	if err != nil || action != spool.JobCancel {
 		return err
 	}
+	j.role.cache.Cancel(ids...)
 	var waiting []string // second, because the runner claims the next job when one of these frees its slot
 	for _, id := range j.role.cache.AbandonWaiting(ids) {
 		waiting = append(waiting, keys[slices.Index(ids, id)])
@@ -190,13 +200,14 @@ func (j *jobs) changeCached(ctx context.Context, action spool.WorkerAction, keys
 }
 
 func (j *jobs) discard(keys []string) error {
-	return j.role.abandoner.abandon(keys, func() error { return j.role.inbox.Load().Discard(keys, false) })
+	return j.role.abandoner.abandon(keys, inbox.Recall{TakesRetries: true, IsCancelled: true})
 }
 
 // deadLetterDelay is how long a sender has to take over a dead letter before the worker raises its own alarm.
 const deadLetterDelay = 15 * time.Second
 
-// hasUnclaimedDead reports whether a dead letter has been waiting for its sender for deadLetterDelay.
+// hasUnclaimedDead reports whether a dead letter has been waiting for its sender for deadLetterDelay. A failure
+// at a later stage may stay for good, and has its alarm there.
 func hasUnclaimedDead(jobs *cache.Jobs, inbox string) bool {
 	if jobs.AwakeFor() < deadLetterDelay {
 		return false
@@ -204,7 +215,7 @@ func hasUnclaimedDead(jobs *cache.Jobs, inbox string) bool {
 	letters := each.DeadLetters{Inbox: inbox}
 	err := letters.Each(context.Background(), func(d each.Dead) error {
 		age := time.Since(d.At).Abs()
-		if age >= deadLetterDelay && !isOrphanedResult(jobs, letters.Tag(d), age) {
+		if age >= deadLetterDelay && !d.IsLater && !isOrphanedResult(jobs, letters.Tag(d), age) {
 			return fs.SkipAll
 		}
 		return nil

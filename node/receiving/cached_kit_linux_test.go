@@ -22,7 +22,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
@@ -44,8 +43,6 @@ type workBench struct {
 	role   *role
 	stop   func()
 	endRun func() // stops only the runner
-	// beforeOutputCheck, if set, is called between the two reads that count a job with results.
-	beforeOutputCheck func()
 
 	mu      sync.Mutex
 	runs    []string
@@ -102,7 +99,6 @@ func (b *workBench) start() {
 		AcknowledgeProcessed: true,
 		Worker:               true,
 		Journal:              r.journal,
-		HasOutput:            b.hasOutput,
 		Retries:              inbox.Retries{Find: each.FindRetry, Forget: each.ForgetRetries},
 		Published: func(all []inbox.Publication) {
 			for _, p := range all {
@@ -164,13 +160,6 @@ func (b *workBench) run(kill context.Context, a command.Attempt) command.Exit {
 		return command.Exit{Ran: true, Code: 65, Err: errors.New("exit code 65")}
 	}
 	return command.Exit{Ran: true}
-}
-
-func (b *workBench) hasOutput(dir disk.Dir, id spool.TrackingID) bool {
-	if b.beforeOutputCheck != nil {
-		b.beforeOutputCheck()
-	}
-	return each.HasOutput(dir, id)
 }
 
 func (b *workBench) drop(_ context.Context, ids []spool.TrackingID) error {

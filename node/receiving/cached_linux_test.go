@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 const senderPatience = 90 * time.Second
@@ -20,7 +21,8 @@ func TestOldJobAsksBeforeItRuns(t *testing.T) {
 	testWork(t, nil, func(t *testing.T, b *workBench) {
 		b.upload("a", "b")
 		pass(benchJobTime)
-		b.act(spool.WorkerInspect, "b") // a search by a restarted sender
+		_, err := b.role.worker.Inspect([]string{b.key("b")}) // the end of a held request
+		b.must(err)
 		pass(moment)
 		b.wantRuns("a")
 		b.wantAsking(1)
@@ -149,9 +151,8 @@ func TestProgressCountsTheRunsOfAJob(t *testing.T) {
 			t.Errorf("during the retry: %+v", job)
 		}
 		b.endRun()
-		b.act(spool.WorkerWithdrawRetries, "fail")
 		if job = b.act(spool.JobProgress, "fail"); job.Failure != want || job.Interrupted != 1 {
-			t.Errorf("after the withdrawal: %+v", job)
+			t.Errorf("after the stop: %+v", job)
 		}
 	})
 }
@@ -188,7 +189,6 @@ func TestStopDoesNotInterruptAJobThatOnlyAsks(t *testing.T) {
 		b.upload("a")
 		b.restart()
 		b.endRun()
-		b.act(spool.WorkerWithdraw, "a")
 		if job := b.act(spool.JobProgress, "a"); job.Interrupted != 0 || job.Failure.Attempts != 0 {
 			t.Errorf("got %+v", job)
 		}
@@ -236,11 +236,15 @@ func (b *workBench) crash(input string, try string, hasBegun bool) {
 	b.start()
 }
 
-func TestCrashUsesNoAttemptOfAJobThatHasNotBegun(t *testing.T) {
+func TestKillUsesNoAttemptButEndsAJobThatCausesIt(t *testing.T) {
 	testWork(t, func(cfg *each.Config) { cfg.Tries = 1 }, func(t *testing.T, b *workBench) {
 		b.upload("a")
-		b.crash("a", "1", false)
-		b.wantState("a", spool.ProcessingPending)
+		b.crash("a", "1", false) // a job that has not begun is no suspect
+		for range 4 {
+			b.crash("a", "1", true)
+			pass(time.Minute / 10)
+			b.wantState("a", spool.ProcessingPending)
+		}
 		b.crash("a", "1", true)
 		b.wantState("a", spool.ProcessingFailed)
 	})
@@ -249,11 +253,14 @@ func TestCrashUsesNoAttemptOfAJobThatHasNotBegun(t *testing.T) {
 func TestJobRunsAloneAfterItsSecondCrash(t *testing.T) {
 	testWork(t, func(cfg *each.Config) { cfg.Parallel = 2 }, func(t *testing.T, b *workBench) {
 		b.upload("a")
-		b.crash("a", "2", true)
+		b.crash("a", "1", true)
+		b.wantState("a", spool.ProcessingPending)
+		pass(moment)
+		b.crash("a", "1", true)
 		b.wantState("a", spool.ProcessingPending)
 		b.upload("b")
 		pass(benchJobTime / 2)
-		b.wantRuns("a", "a")
+		b.wantRuns("a", "a", "a")
 	})
 }
 
@@ -293,11 +300,7 @@ func TestJobIsCountedWhileItsResultLeaves(t *testing.T) {
 	testWork(t, withOutbox(t), func(t *testing.T, b *workBench) {
 		b.upload("a")
 		pass(benchJobTime)
-		b.beforeOutputCheck = func() {
-			b.must(os.Remove(filepath.Join(b.cfg.Out, "a")))
-			pass(moment)
-		}
-		if jobs, err := b.role.countJobs("node"); err != nil || jobs == (Jobs{}) {
+		if jobs, err := b.role.countJobs("node"); err != nil || jobs.Sending != 1 {
 			t.Errorf("got %+v, %v", jobs, err)
 		}
 	})
@@ -366,5 +369,28 @@ func TestResultOfAnEarlierPoolRaisesAnAlarmOnlyWhileItsSenderAsks(t *testing.T) 
 		b.wantAlarm("after a query", true)
 		pass(time.Hour)
 		b.wantAlarm("when the sender has gone", false)
+	})
+}
+
+func TestFileThatNoSenderRetainsMakesTheWorkerDurableFirst(t *testing.T) {
+	testWork(t, nil, func(t *testing.T, b *workBench) {
+		catchUps, fault := 0, errors.New("the disk has failed")
+		b.role.syncs = disk.NewDeferral(func() error {
+			catchUps++
+			return fault
+		})
+		b.upload("a")
+		if catchUps > 0 {
+			t.Error("a retained job has caused a sync")
+		}
+		if _, err := b.role.endpoint().Begin(spool.Arrival{Name: "curl"}); !errors.Is(err, fault) {
+			t.Errorf("an upload without a sync gives %v", err)
+		}
+		fault = nil
+		b.keys["curl"] = "any key"
+		b.upload("curl", "b")
+		if catchUps != 2 {
+			t.Errorf("the worker has tried %d syncs, want 2", catchUps)
+		}
 	})
 }

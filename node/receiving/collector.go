@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"sync/atomic"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/listen"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -22,29 +24,45 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 )
 
-// role is one running collector: an inbox and its HTTP endpoint.
+// collector is one running collector: its listeners, and its present role.
 //
 // A collector whose inbox cannot be opened still listens and registers. Senders therefore queue
 // its files.
+type collector struct {
+	configured config.Collector
+	former     fsm.CollectorID
+	log        *slog.Logger
+	started    time.Time
+	server     *access.Server
+	listener   *listen.Listener // nil if the collector opens no port
+	contacted  atomic.Int64     // when a sender was last authorized, in Unix seconds; 0 for never
+	check      diskguard.Task   // runs checkCollector
+
+	role        atomic.Pointer[role] // replaced under Inboxes.mu, and under the lock checking of the former role
+	isSwitching atomic.Bool          // set from the end of a role until the next one has tried to open the inbox
+}
+
+// role is the inbox of a collector with the settings that are in force. See served.go for when they change.
 type role struct {
+	*collector
 	cfg       config.Collector
-	started   time.Time
+	handler   http.Handler
 	inbox     atomic.Pointer[inbox.Inbox]   // inbox.Unavailable until the inbox is open
 	ledger    atomic.Pointer[spool.SpoolID] // the id of its ledger; nil until the inbox is open
-	server    *access.Server
-	listener  *listen.Listener // nil if the collector opens no port
-	contacted atomic.Int64     // when a sender was last authorized, in Unix seconds; 0 for never
 	monitor   disk.Monitor
 	stalled   atomic.Bool       // the result of the last isStalled
-	check     diskguard.Task    // runs checkLocked
 	retention retentionObserver // used only with `acknowledge: processed`
+	done      each.DoneLog      // the same
 	outcomes  openOutcomes      // used only with the option worker
 	isLeaving atomic.Bool       // see Inboxes.BeginLeaving
 	worker    transfer.Worker   // nil without the option `worker`
 	cache     *cache.Jobs       // nil unless cfg.IsOfWork
+	syncs     *disk.Deferral    // likewise
 	heldJobs  func() int        // see Config.HeldJobs; may be nil
 	abandoner *abandoner        // set with cache
 	isClosing atomic.Bool
+	// awaitsRunner is set if the start of `bucket-relay each` would change cfg.
+	awaitsRunner atomic.Bool
 
 	checking longlock.Mutex               // held while the inbox may be replaced or closed
 	open     func() (*inbox.Inbox, error) // nil after it has succeeded; guarded by checking
@@ -100,19 +118,19 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		Removed:              record.removed,
 		AcknowledgeProcessed: r.acknowledgesProcessed(),
 		Journal:              r.journal,
+		JournalIsProof:       r.cache != nil,
 		WasAway:              in.wasAway(c),
 		Monitor:              &r.monitor,
 		Worker:               c.Worker,
 		Cluster:              string(c.Cluster),
 		Discarded:            record.discarded,
-		HasOutput:            each.HasOutput,
 		Retries:              inbox.Retries{Find: each.FindRetry, Forget: each.ForgetRetries},
 		OpenDir:              in.openDir, // the inbox opens its path again before it publishes a file
 		CheckPath: func(hasUnread bool) error {
 			return in.cfg.Mounts.CheckReplacement(c.Spool, inbox.LedgerIDAt, hasUnread)
 		},
 	}
-	if c.Worker && c.MaxUnfinished != 0 {
+	if c.Worker {
 		cfg.Admits = r.admits
 	}
 	if former != "" {
@@ -123,7 +141,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 
 // openDir opens the directory of an inbox, unless the sandbox shows another directory or the directory is the node's own.
 func (in *Inboxes) openDir(path string) (disk.Dir, error) {
-	return in.cfg.Own.Wrap(in.cfg.Mounts.Host().Open)(path)
+	return in.cfg.Own.Wrap(in.cfg.Syncs.Wrap(in.cfg.Mounts.Host().Open))(path)
 }
 
 // endpoint returns the inbox that handles a request.
@@ -177,17 +195,41 @@ func (stalledInbox) Knows(string) (bool, error) { return false, errInboxStalled 
 func (s stalledInbox) AcknowledgesProcessed() bool { return s.acknowledgesProcessed }
 
 // checkOne checks one inbox and waits at most timeout for the result.
-func (in *Inboxes) checkOne(r *role, timeout time.Duration) {
-	r.check.Run(timeout, func() { r.checkInbox(in.life, in.cfg.Mounts) })
+func (in *Inboxes) checkOne(c *collector, timeout time.Duration) {
+	c.check.Run(timeout, func() { in.checkCollector(c) })
 }
 
-// checkInbox opens the inbox, or follows it to a new directory, unless the collector is closed.
-func (r *role) checkInbox(life context.Context, mounts *diskguard.Mounts) {
+// checkCollector checks the role of a collector, and then the role that replaces it, if there is one.
+func (in *Inboxes) checkCollector(c *collector) {
+	defer c.isSwitching.Store(false)
+	for isReplaced := true; isReplaced; {
+		r := c.role.Load()
+		in.checkRole(r)
+		isReplaced = c.role.Load() != r
+	}
+}
+
+// checkRole opens the inbox, or follows it to a new directory, unless the role is closed. It replaces a role whose settings
+// are outdated.
+func (in *Inboxes) checkRole(r *role) {
 	r.checking.Lock()
 	defer r.checking.Unlock()
-	if !r.closed {
-		_ = r.monitor.Run(func() error { return r.checkLocked(life, mounts) }) // the inbox reports the error
+	if r.closed {
+		return
 	}
+	_ = r.monitor.Run(func() error { // the inbox reports the error
+		if isOpen := r.open == nil; isOpen {
+			// Only a working directory says whether it is served. A new one must first get the record of deliveries.
+			if err := r.checkLocked(in.life, in.cfg.Mounts); err == nil && r.inbox.Load().Err() == nil {
+				in.followRunnerLocked(r)
+			}
+			return nil
+		}
+		if isReplaced := in.followRunnerLocked(r); isReplaced { // outdated settings would make senders release their files
+			return nil
+		}
+		return r.checkLocked(in.life, in.cfg.Mounts)
+	})
 }
 
 func (r *role) checkLocked(life context.Context, mounts *diskguard.Mounts) error {
@@ -228,13 +270,14 @@ func (r *role) nextInboxLocked(life context.Context) (*inbox.Inbox, error) {
 
 // Close stops listening, lets running requests finish until ctx ends, aborts the others, and closes
 // the inbox. Senders retry the files that were not acknowledged.
-func (r *role) Close(ctx context.Context) error {
-	r.isClosing.Store(true)
-	return errors.Join(r.server.Close(ctx), r.closeInbox())
+func (c *collector) Close(ctx context.Context) error {
+	c.role.Load().isClosing.Store(true)
+	return errors.Join(c.server.Close(ctx), c.closeInbox())
 }
 
 // closeInbox closes the inbox. If its disk is hung, closing continues in the background.
-func (r *role) closeInbox() error {
+func (c *collector) closeInbox() error {
+	r := c.role.Load()
 	err := diskguard.UnlessStalled(&r.monitor, func() error {
 		r.checking.Lock()
 		defer r.checking.Unlock()
@@ -243,6 +286,9 @@ func (r *role) closeInbox() error {
 	})
 	if err != nil {
 		return spool.ErrorAt("close inbox", r.cfg.Spool, err)
+	}
+	if c.role.Load() != r { // a check has replaced the role meanwhile
+		return c.closeInbox()
 	}
 	return nil
 }

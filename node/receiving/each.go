@@ -195,7 +195,7 @@ func (s EachStatus) issues(subject health.Subject, path string) (all []health.Is
 		c := spool.Stuck(spool.CodeDeadLetters, "`bucket-relay each` has dead letters",
 			deadRemedy("returns a file to the inbox", "deletes it"))
 		if s.isTracked {
-			c.SetRemedy("%s; on the sender, these commands do the same with --workers", c.RemedyText())
+			c.SetRemedy("%s; for a file from an outbox, these commands do the same on its sender", c.RemedyText())
 		}
 		all = append(all, subject.Issue(causeDeadLetters, c).Affecting(s.Dead, time.Time{}))
 	}

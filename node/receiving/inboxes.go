@@ -45,7 +45,8 @@ type Network interface {
 	Registrations() []network.Registration
 }
 
-// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, Pause, OnMemberName and History are required.
+// Config configures Inboxes. All fields but Machine, Backlog, Guard, Tunnels, Pause, Mode, Reopened, OnMemberName and History
+// are required.
 type Config struct {
 	Machine   *dial.Machine // opens the ports
 	DataDir   string
@@ -59,6 +60,10 @@ type Config struct {
 	// Tunnels returns the listener for the tunnels to a collector, or nil. If exclusive is set, the
 	// collector opens no port.
 	Tunnels func(fsm.CollectorID) (ln net.Listener, exclusive bool)
+	// Mode returns the mode of a cluster, or "" if it is unknown. Reopened is called after an inbox has got other settings
+	// than before, without a reload. Neither may block.
+	Mode     func(fsm.ClusterName) fsm.Mode
+	Reopened func()
 	// Pause returns the active pause of a collector, if it has one. It must not block.
 	Pause  func(fsm.CollectorID) (httpapi.Pause, bool)
 	Mounts *diskguard.Mounts
@@ -83,10 +88,12 @@ type Config struct {
 	AdminAddr   func() string
 	Cache       *cache.Jobs
 	DropResults func(context.Context, []spool.TrackingID) error
+	// Syncs may be set for that collector. It ends before the inbox takes a file that no sender retains.
+	Syncs *disk.Deferral
 	// HeldJobs, if not nil, counts the jobs of that collector whose results have reached no inbox. It must not block.
 	HeldJobs func() int
-	// AreResultsReplaced, if not nil, reports whether newer results replace older ones wherever an outbox sends them.
-	AreResultsReplaced func(ctx context.Context, outboxDir string) bool
+	// ReplacementBehind, if not nil, says whether newer results replace older ones wherever an outbox sends them.
+	ReplacementBehind func(ctx context.Context, outboxDir string) transfer.Replacement
 }
 
 // Inboxes holds the collectors of a node. Safe for concurrent use.
@@ -96,6 +103,7 @@ type Inboxes struct {
 	log     *slog.Logger
 	ledgers *datadir.Index[fsm.CollectorID] // the owner of each ledger, by ledger id
 	paths   *datadir.Index[string]          // where each collector last had its inbox open, by collector id
+	served  *datadir.Index[string]          // the ledger id of each served inbox, by path; see isServedLocked
 	saving  sync.Mutex                      // held by SaveLedgers, so that older records never replace newer ones
 	senders senders
 	names   *senderNames
@@ -117,12 +125,17 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 	if err != nil {
 		return nil, err
 	}
+	served, err := datadir.OpenDeferredIndex[string](filepath.Join(cfg.DataDir, datadir.ServedFile), "inboxes", cfg.Backlog)
+	if err != nil {
+		return nil, fmt.Errorf("%w; remove it", err)
+	}
 	return &Inboxes{
 		cfg:     cfg,
 		life:    life,
 		log:     cfg.Logger,
 		ledgers: ledgers,
 		paths:   paths,
+		served:  served,
 		names:   &senderNames{onMember: cfg.OnMemberName},
 		added:   make(chan struct{}),
 		unbound: map[string]error{},
@@ -136,26 +149,47 @@ func (in *Inboxes) Open(
 	ctx context.Context, c config.Collector, former fsm.CollectorID, exclusive bool,
 ) (closeCollector func(context.Context) error, _ error) {
 	log := in.log.With("component", "collector", "collector", c.ID, "cluster", c.Cluster)
-	r := &role{cfg: c, started: time.Now(), each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
+	col := &collector{configured: c, former: former, log: log, started: time.Now()}
+	col.role.Store(in.newRole(col, c))
+	in.checkOne(col, diskguard.OpenWait)
+	if err := col.role.Load().inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
+		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), col.closeInbox())
+	}
+	listeners, err := in.listeners(context.WithoutCancel(ctx), col) // the inbox may have used up the caller's time
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), col.closeInbox())
+	}
+	col.server = access.NewServer(context.Background(), in.handlerOf(col), log)
+	for _, ln := range listeners {
+		col.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)},
+			compress.DefaultLimit, log), func(err error) {
+			in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
+		})
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.roles = append(slices.Clone(in.roles), col.role.Load())
+	close(in.added)
+	in.added = make(chan struct{})
+	log.Info("collecting", "address", col.server.Addr(), "inbox", c.Spool)
+	return func(ctx context.Context) error { return in.remove(ctx, col) }, nil
+}
+
+// newRole returns a role of a collector for the settings c. Its inbox is not open yet.
+func (in *Inboxes) newRole(col *collector, c config.Collector) *role {
+	r := &role{collector: col, cfg: c, each: eachWatcher{watch: each.Watch{Inbox: c.Spool}}}
 	if c.IsOfWork {
 		r.useCache(in.life, in.cfg.Cache, in.cfg.DropResults)
 		r.heldJobs = in.cfg.HeldJobs
+		r.syncs = in.cfg.Syncs
 	}
 	r.worker = r.newWorker()
-	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, log) }
+	r.open = func() (*inbox.Inbox, error) { return in.openInbox(r, col.log) }
 	r.inbox.Store(inbox.Unavailable(diskguard.ErrOpening))
 	r.each.status.Store(&EachStatus{})
-	in.checkOne(r, diskguard.OpenWait)
-	if err := r.inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
-		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
-	}
-	listeners, err := in.listeners(context.WithoutCancel(ctx), r) // the inbox may have used up the caller's time
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), r.closeInbox())
-	}
-	var handler http.Handler = transfer.NewCollector(transfer.CollectorConfig{
+	r.handler = transfer.NewCollector(transfer.CollectorConfig{
 		ID:             string(c.ID),
-		Former:         string(former),
+		Former:         string(col.former),
 		Cluster:        string(c.Cluster),
 		NodeID:         in.cfg.NodeID,
 		Network:        in.cfg.NetworkID,
@@ -163,14 +197,14 @@ func (in *Inboxes) Open(
 		Inbox:          r.endpoint,
 		Subdirectories: c.Subdirectories,
 		Tree:           c.Tree,
-		Authorize:      r.recordingContact(in.cfg.Authorize),
+		Authorize:      col.recordingContact(in.cfg.Authorize),
 		Identify:       in.senders.recording(in.cfg.Identify),
 		MayCollect:     in.cfg.MayCollect,
 		NameSender:     in.names.of,
 		KeyScope:       in.cfg.KeyScope,
 		IsOwnHost:      in.cfg.IsOwnHost,
 		IsStranger:     in.cfg.IsStranger,
-		Logger:         log,
+		Logger:         col.log,
 		Updates:        c.Updates(),
 		OpenBase:       r.baseOpener(),
 		OutboxID:       r.outboxID,
@@ -178,26 +212,13 @@ func (in *Inboxes) Open(
 		Worker:         r.worker,
 		Replacement:    func(ctx context.Context) transfer.Replacement { return in.replacement(ctx, r) },
 		IsClosing:      r.isClosing.Load,
-		Jobs:           in.newJobs(r, log),
+		Jobs:           in.newJobs(r, col.log),
 		Pause:          func() (httpapi.Pause, bool) { return in.closingPause(c.ID) },
 	})
 	if c.IsMirror() || c.Updates() {
-		handler = transfer.WithInboxID(handler, r.ledger.Load)
+		r.handler = transfer.WithInboxID(r.handler, r.ledger.Load)
 	}
-	r.server = access.NewServer(context.Background(), handler, log)
-	for _, ln := range listeners {
-		r.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)},
-			compress.DefaultLimit, log), func(err error) {
-			in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
-		})
-	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.roles = append(slices.Clone(in.roles), r)
-	close(in.added)
-	in.added = make(chan struct{})
-	log.Info("collecting", "address", r.server.Addr(), "inbox", c.Spool)
-	return func(ctx context.Context) error { return in.remove(ctx, r) }, nil
+	return r
 }
 
 // Check checks every inbox. It opens an inbox that is not open yet, and switches to the directory
@@ -207,7 +228,7 @@ func (in *Inboxes) Check(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		in.checkOne(r, diskguard.CheckWait)
+		in.checkOne(r.collector, diskguard.CheckWait)
 	}
 	in.SaveLedgers()
 }
@@ -251,31 +272,31 @@ func (in *Inboxes) all() []*role {
 
 // listeners opens the listeners of a collector: its port, and the listener for tunnels. It has at
 // least one of them.
-func (in *Inboxes) listeners(ctx context.Context, r *role) (_ []net.Listener, err error) {
+func (in *Inboxes) listeners(ctx context.Context, col *collector) (_ []net.Listener, err error) {
 	var tunnels net.Listener
 	var exclusive bool
 	if in.cfg.Tunnels != nil {
-		tunnels, exclusive = in.cfg.Tunnels(r.cfg.ID)
+		tunnels, exclusive = in.cfg.Tunnels(col.configured.ID)
 	}
 	if exclusive {
 		return []net.Listener{tunnels}, nil
 	}
-	r.listener, err = in.listen(ctx, r.cfg)
+	col.listener, err = in.listen(ctx, col.configured)
 	switch {
 	case tunnels == nil:
-		return []net.Listener{r.listener}, err
+		return []net.Listener{col.listener}, err
 	case err != nil:
 		return nil, errors.Join(err, tunnels.Close())
 	}
-	return []net.Listener{r.listener, tunnels}, nil
+	return []net.Listener{col.listener, tunnels}, nil
 }
 
 // recordingContact wraps an authorization function so that it records the time of the last sender.
-func (r *role) recordingContact(allow httpapi.Authorize) httpapi.Authorize {
+func (c *collector) recordingContact(allow httpapi.Authorize) httpapi.Authorize {
 	return func(req *http.Request, right httpapi.Right, cluster string) error {
 		err := allow(req, right, cluster)
 		if err == nil {
-			r.contacted.Store(time.Now().Unix())
+			c.contacted.Store(time.Now().Unix())
 		}
 		return err
 	}
@@ -295,11 +316,11 @@ func (in *Inboxes) listen(ctx context.Context, c config.Collector) (*listen.List
 }
 
 // remove closes a collector, for example to reopen it with another port or id.
-func (in *Inboxes) remove(ctx context.Context, r *role) error {
+func (in *Inboxes) remove(ctx context.Context, col *collector) error {
 	in.mu.Lock()
-	in.roles = slices.DeleteFunc(slices.Clone(in.roles), func(one *role) bool { return one == r })
+	in.roles = slices.DeleteFunc(slices.Clone(in.roles), func(one *role) bool { return one.collector == col })
 	in.mu.Unlock()
-	return r.Close(ctx)
+	return col.Close(ctx)
 }
 
 // NamedFirst sorts collectors with a configured id first, so that no other collector resumes such an
@@ -370,7 +391,8 @@ func (in *Inboxes) RetryUnopened(want []config.Collector) (lines []message.Text)
 			continue
 		}
 		if r.stopReason() != "" {
-			in.checkOne(r, diskguard.CheckWait)
+			in.checkOne(r.collector, diskguard.CheckWait)
+			r = r.role.Load()
 		}
 		if r.stopReason() == "" {
 			continue
@@ -420,7 +442,7 @@ func (in *Inboxes) drop(ctx context.Context, c config.Collector) (id fsm.Collect
 		if r.cfg.Spool != c.Spool {
 			continue
 		}
-		if err := in.remove(ctx, r); err != nil { // the inbox is closed anyway, and senders retry aborted requests
+		if err := in.remove(ctx, r.collector); err != nil { // the inbox is closed anyway, and senders retry aborted requests
 			in.log.Warn("cannot close the inbox cleanly", "path", c.Spool, "err", err)
 		}
 		id = r.cfg.ID

@@ -69,6 +69,7 @@ func (j *jobs) Act(ctx context.Context, action spool.WorkerAction, keys []string
 			}
 		}
 		j.hideTexts(all, from)
+		j.hideLaterOutput(all, from)
 		return all, nil
 	})
 }
@@ -130,8 +131,8 @@ func (j *jobs) change(ctx context.Context, action spool.WorkerAction, keys []str
 		if err != nil {
 			return err
 		}
-		readsInPlace := !serving.IsRunning && !serving.IsExpected
-		if err := j.role.inbox.Load().Discard(keys, readsInPlace); err != nil {
+		scope := inbox.Recall{ReadsInPlace: !serving.IsRunning && !serving.IsExpected, TakesRetries: true, IsCancelled: true}
+		if _, err := j.role.inbox.Load().Recall(keys, scope); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/inbox"
 )
 
@@ -17,18 +18,13 @@ const maxOpenOutcomes = 1 << 12
 // or confirm an outcome.
 const ReportTime = 10 * time.Second
 
-// harmlessReturns is how often a sender may restore a file before the worker assumes that the sender cannot take it. A sender
-// also restores a file after a lost response or a failed move.
-const harmlessReturns = 2
-
 // openOutcomes has the files of a worker whose senders have not been told how they ended. A sender repeats such a job
 // if the worker leaves the table. The zero value is ready to use. Safe for concurrent use.
 type openOutcomes struct {
 	mu   sync.Mutex
 	keys map[string]string // the idempotency keys, by their bare form
-	// returned counts, by bare key, how often a sender has tried to take a file and has left it here. A sender does that if its
-	// own copy is damaged.
-	returned map[string]int
+	// kept has the bare keys of the files whose senders have not verified their own copies; see [spool.WorkerKeep].
+	kept map[string]bool
 	// reportedAt has the time at which an outcome was last reported to each outbox, until it sends [spool.JobRelease].
 	reportedAt map[spool.SpoolID]time.Time
 }
@@ -53,7 +49,7 @@ func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, p := range states {
-		if isUnfinished(p) || p.State == spool.ProcessingOutputPending {
+		if isUnfinished(p) {
 			continue
 		}
 		key := spool.BareKey(keys[i])
@@ -62,7 +58,7 @@ func (o *openOutcomes) answered(keys []string, states []spool.Processing) {
 			o.reportLocked(key)
 		}
 		delete(o.keys, key)
-		delete(o.returned, key)
+		delete(o.kept, key)
 	}
 }
 
@@ -96,47 +92,38 @@ func (o *openOutcomes) countUnreleased() int {
 	return len(o.reportedAt)
 }
 
-func isUnfinished(p spool.Processing) bool {
-	return p.State == spool.ProcessingPending || p.State.Withdrawn()
-}
+func isUnfinished(p spool.Processing) bool { return p.State == spool.ProcessingPending }
 
-// restored records that a sender has returned files to the inbox.
-func (o *openOutcomes) restored(keys []string) {
+// keep implements [spool.WorkerKeep].
+func (o *openOutcomes) keep(keys []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.keys == nil {
 		o.keys = map[string]string{}
 	}
-	if o.returned == nil {
-		o.returned = map[string]int{}
+	if o.kept == nil {
+		o.kept = map[string]bool{}
 	}
 	for _, key := range keys {
-		if len(o.returned) < maxOpenOutcomes {
-			o.returned[spool.BareKey(key)]++
+		if len(o.kept) < maxOpenOutcomes {
+			o.kept[spool.BareKey(key)] = true
 			o.keys[spool.BareKey(key)] = key
 		}
 	}
 }
 
-func (o *openOutcomes) returnsOf(key string) int {
+func (o *openOutcomes) isKept(key string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.returned[spool.BareKey(key)]
+	return o.kept[spool.BareKey(key)]
 }
 
-// BeginLeaving makes the inboxes with max_unfinished reject every new file, because a drain does not stop the files that a
-// sender has already assigned. It also resets [Jobs.Returned], because an earlier move may have failed for a harmless reason.
+// BeginLeaving makes the workers reject every new file, because a drain does not stop the files that a sender has already
+// assigned.
 func (in *Inboxes) BeginLeaving() {
 	for _, r := range in.all() {
 		r.isLeaving.Store(true)
-		r.outcomes.forgetReturned()
 	}
-}
-
-func (o *openOutcomes) forgetReturned() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.returned = nil
 }
 
 func (o *openOutcomes) all() []string {
@@ -151,8 +138,7 @@ type Jobs struct {
 	Unfinished int // are unread, run, or wait for a retry
 	Sending    int // have results that are still in the outbox
 	Unreported int // have ended, and their senders have not asked yet
-	Withdrawn  int // their senders are taking them back
-	Returned   int // their senders could not take them back, so this may be their only intact copy
+	Unverified int // their senders are checking their own copies or have found them damaged, so these may be the only ones
 	// Unreleased counts outboxes, not files. Each has got an outcome within ReportTime, and has not confirmed it.
 	Unreleased int
 }
@@ -171,8 +157,7 @@ func (in *Inboxes) Jobs() (total Jobs, _ error) {
 		total.Unfinished += jobs.Unfinished
 		total.Sending += jobs.Sending
 		total.Unreported += jobs.Unreported
-		total.Withdrawn += jobs.Withdrawn
-		total.Returned += jobs.Returned
+		total.Unverified += jobs.Unverified
 		if r.cache != nil { // last, so that an outcome that is reported meanwhile is not missed
 			total.Unreleased += r.outcomes.countUnreleased()
 		}
@@ -188,17 +173,20 @@ func (r *role) countJobs(nodeID string) (jobs Jobs, _ error) {
 	}
 	jobs.Unfinished = left.unread + left.taken
 	keys := r.outcomes.all()
-	states, err := r.inbox.Load().StatesWithOutputs(keys)
+	states, err := r.inbox.Load().States(keys)
+	if err != nil {
+		return jobs, err
+	}
+	ids := trackingIDs(keys...)
+	outputs, err := each.OutputsSince(r.cfg.Spool, ids)
 	pending := 0
 	for i, p := range states {
-		returns := r.outcomes.returnsOf(keys[i])
+		_, hasOutput := outputs[ids[i]]
 		switch {
-		case p.State.Withdrawn() && returns <= harmlessReturns:
-			jobs.Withdrawn++
-		case isUnfinished(p) && returns > 0:
-			jobs.Returned++
-		case p.State == spool.ProcessingOutputPending:
+		case isUnfinished(p) && hasOutput:
 			jobs.Sending++
+		case isUnfinished(p) && r.outcomes.isKept(keys[i]):
+			jobs.Unverified++
 		case p.State.Final(), p.State == spool.ProcessingFailed:
 			jobs.Unreported++
 		case p.State == spool.ProcessingPending:

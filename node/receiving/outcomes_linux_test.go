@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
@@ -75,46 +73,18 @@ func (j *oneJob) count() Jobs {
 	return jobs
 }
 
-// A stopping worker would leave with the job if one count missed it.
-func TestJobIsCountedWhileItsSenderRestoresIt(t *testing.T) {
+func TestJobThatItsSenderHasNotVerifiedCountsUntilItsRecall(t *testing.T) {
 	j := newOneJob(t)
-	for round := range 1000 {
-		j.act(spool.WorkerWithdraw)
-		j.role.outcomes.forgetReturned()
-		var isRestored atomic.Bool
-		var counting sync.WaitGroup
-		counting.Go(func() {
-			for !isRestored.Load() {
-				if j.count() == (Jobs{}) {
-					t.Errorf("round %d: the count has missed the job", round)
-					return
-				}
-			}
-		})
-		_, err := j.worker.Act(spool.WorkerRestore, []string{j.key})
-		isRestored.Store(true)
-		counting.Wait()
-		if err != nil || t.Failed() {
-			t.Fatal("stopped after", round, "rounds:", err)
+	for _, step := range []struct {
+		action spool.WorkerAction
+		want   Jobs
+	}{
+		{spool.WorkerKeep, Jobs{Unverified: 1}},
+		{spool.WorkerRecall, Jobs{}},
+	} {
+		j.act(step.action)
+		if got := j.count(); got != step.want {
+			t.Errorf("after %s: %+v", step.action, got)
 		}
-	}
-}
-
-// A worker waits for a withdrawal without a limit of its own. A sender with a damaged copy would repeat it for ever.
-func TestWithdrawalCountsUntilTheSenderHasFailedTooOften(t *testing.T) {
-	j := newOneJob(t)
-	for returns := range harmlessReturns + 1 {
-		j.act(spool.WorkerWithdraw)
-		if got := j.count(); got != (Jobs{Withdrawn: 1}) {
-			t.Errorf("withdrawn after %d returns: %+v", returns, got)
-		}
-		j.act(spool.WorkerRestore)
-		if got := j.count(); got.Returned != 1 || got.Withdrawn != 0 {
-			t.Errorf("restored after %d returns: %+v", returns, got)
-		}
-	}
-	j.act(spool.WorkerWithdraw)
-	if got := j.count(); got != (Jobs{Returned: 1}) {
-		t.Errorf("withdrawn after too many returns: %+v", got)
 	}
 }

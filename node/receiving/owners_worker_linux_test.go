@@ -32,20 +32,20 @@ func TestSiteActsOnlyOnItsOwnFiles(t *testing.T) {
 	id := spool.ID{Spool: spool.NewSpoolID(), Epoch: 7, Seq: 1}.String()
 	query := string([]byte{0, byte(len(id))}) + id
 	for _, step := range []struct {
-		site, request string
-		isInInbox     bool
+		site, request, order string
+		isInInbox            bool
 	}{
-		{"owner", "PUT /file", true},
-		{"other", "RELAY-ASK /withdraw", true},
-		{"other", "RELAY-ASK /remove", true},
-		{"owner", "RELAY-ASK /withdraw", false},
-		{"other", "RELAY-ASK /restore", false},
-		{"other", "RELAY-ASK /remove", false},
-		{"owner", "RELAY-ASK /restore", true},
+		{"owner", "PUT /file", "", true},
+		{"other", "RELAY-ASK /follow", "recall", true},
+		{"other", "RELAY-ASK /follow", "remove", true},
+		{"other", "RELAY-ASK /remove", "", true},
+		{"owner", "RELAY-ASK /withdraw", "", true}, // a sender of version 0.12.0 has not verified its copy
+		{"owner", "RELAY-ASK /follow", "recall", false},
 	} {
 		method, path, _ := strings.Cut(step.request, " ")
 		req, w := httptest.NewRequest(method, path, strings.NewReader(query)), httptest.NewRecorder()
 		req.Header.Set("Idempotency-Key", `"`+id+`"`)
+		req.Header.Set("Relay-Order", step.order)
 		transfer.NewCollector(transfer.CollectorConfig{
 			ID: "c1", Logger: slog.New(slog.DiscardHandler), Network: func() string { return "" },
 			Inbox: func() transfer.Inbox { return box }, OutboxID: box.OutboxID, Worker: r.newWorker(),

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/health"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
@@ -19,11 +20,33 @@ import (
 
 func (r *role) acknowledgesProcessed() bool { return r.cfg.Acknowledge == config.AcknowledgeProcessed }
 
-// eachJournal is the inbox.Journal of every inbox, because `bucket-relay each` may be its consumer.
+// journal is the inbox.Journal of every inbox, because `bucket-relay each` may be its consumer. While it or `work` serves the
+// inbox, only the runner's record means processed. The sender delivers any other absent file again.
+func (r *role) journal(dir disk.Dir, taken []inbox.Taken) ([]spool.Processing, error) {
+	states, err := eachJournal(dir, taken)
+	if err != nil {
+		return nil, err
+	}
+	var absent []each.Absent
+	var absentAt []int // the index in taken of each absent file
+	for i, file := range taken {
+		if states[i].State == spool.ProcessingDone {
+			absent = append(absent, each.Absent{Path: file.Path, ID: file.ID, Arrived: file.Arrived})
+			absentAt = append(absentAt, i)
+		}
+	}
+	unrecorded, err := r.done.Unrecorded(dir, absent, r.cache != nil)
+	for _, j := range unrecorded {
+		states[absentAt[j]].NeedsRefill = true
+	}
+	return states, err
+}
+
+// eachJournal returns the states that the runner's inputs and notes show.
 func eachJournal(dir disk.Dir, taken []inbox.Taken) ([]spool.Processing, error) {
 	files := make([]each.Tracked, len(taken))
 	for i, file := range taken {
-		files[i] = each.Tracked(file)
+		files[i] = each.Tracked{Path: file.Path, ID: file.ID}
 	}
 	return each.States(dir, files)
 }
@@ -112,18 +135,11 @@ const (
 	maxEpochs = 1 << 15
 	// maxUnasked limits how many files that are not from an outbox can still prove to be protected.
 	maxUnasked = 1 << 14
-	// maxUnprotectedSenders limits [Unprotected.Senders].
+	// maxUnprotectedSenders limits [httpapi.Unprotected.Senders].
 	maxUnprotectedSenders = 5
 )
 
-// Unprotected counts the files that an inbox with `acknowledge: processed` has published, and that no
-// sender retains.
-type Unprotected struct {
-	Files   int
-	Senders []string // the first few names in sorted order
-}
-
-func (u *Unprotected) add(files int, sender string) {
+func addUnprotected(u *httpapi.Unprotected, files int, sender string) {
 	u.Files += files
 	if i, found := slices.BinarySearch(u.Senders, sender); !found && i < maxUnprotectedSenders && sender != spool.UnknownSender {
 		u.Senders = slices.Insert(slices.Clone(u.Senders), i, sender)
@@ -143,8 +159,8 @@ func (u *Unprotected) add(files int, sender string) {
 type retentionObserver struct {
 	mu      sync.Mutex
 	epochs  map[outboxEpoch]*epochFiles
-	unasked map[string]string // the senders of the files that are not from an outbox, by idempotency key
-	others  Unprotected       // files that are no longer observed
+	unasked map[string]string   // the senders of the files that are not from an outbox, by idempotency key
+	others  httpapi.Unprotected // files that are no longer observed
 }
 
 // outboxEpoch is one run of an outbox. Its settings and its version stay the same during the run.
@@ -189,12 +205,12 @@ func (r *retentionObserver) published(p inbox.Publication, senderOf func(inbox.P
 // unprotected for good.
 func (r *retentionObserver) addUnaskedLocked(key, sender string) {
 	if _, isTaken := r.unasked[key]; isTaken || key == "" {
-		r.others.add(1, sender)
+		addUnprotected(&r.others, 1, sender)
 		return
 	}
 	if r.unasked == nil || len(r.unasked) >= maxUnasked {
 		for _, earlier := range r.unasked {
-			r.others.add(1, earlier)
+			addUnprotected(&r.others, 1, earlier)
 		}
 		r.unasked = map[string]string{}
 	}
@@ -240,22 +256,22 @@ func (r *retentionObserver) mayBeRetained(key string) bool {
 }
 
 // unprotected returns the files that are known to be unprotected.
-func (r *retentionObserver) unprotected() Unprotected {
+func (r *retentionObserver) unprotected() httpapi.Unprotected {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	total := r.withEpochsLocked()
 	for _, sender := range r.unasked {
-		total.add(1, sender)
+		addUnprotected(&total, 1, sender)
 	}
 	return total
 }
 
 // withEpochsLocked returns r.others together with the unprotected files of the observed epochs.
-func (r *retentionObserver) withEpochsLocked() Unprotected {
+func (r *retentionObserver) withEpochsLocked() httpapi.Unprotected {
 	total := r.others
 	for _, e := range r.epochs {
 		if e.behavior == settlesUnasked {
-			total.add(e.files, e.sender)
+			addUnprotected(&total, e.files, e.sender)
 		}
 	}
 	return total

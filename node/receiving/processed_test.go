@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -39,14 +40,14 @@ func TestEachThatCannotTrackFilesIsReportedOnlyWithTheSetting(t *testing.T) {
 	in := mustOpen(t, "a")
 	r := in.all()[0]
 	r.each.status.Store(&EachStatus{Counts: each.Counts{WithoutNotes: true, Outputs: 2, Chain: each.ChainStatus{Unprotected: "no hard links"}}})
-	if s := in.Statuses()[0]; len(s.Issues)+len(s.Warnings) > 0 {
-		t.Errorf("without the setting: %+v, %q", s.Issues, s.Warnings)
+	if s := in.Statuses()[0]; len(s.Issues)+len(s.Notes) > 0 {
+		t.Errorf("without the setting: %+v, %q", s.Issues, s.Notes)
 	}
 	r.cfg.Acknowledge = config.AcknowledgeProcessed
 	s := in.Statuses()[0]
 	if len(s.Issues) != 2 || !strings.Contains(s.Issues[0].Remedy, "converts its journal") || s.Issues[1].Files != 2 ||
-		len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "no hard links") {
-		t.Errorf("with the setting: %+v, %q", s.Issues, s.Warnings)
+		len(s.Notes) != 1 || !strings.Contains(s.Notes[0], "no hard links") {
+		t.Errorf("with the setting: %+v, %q", s.Issues, s.Notes)
 	}
 }
 
@@ -73,15 +74,15 @@ func TestSendersThatRetainNothingAreRecognized(t *testing.T) {
 	for _, step := range []struct {
 		name string
 		do   func()
-		want Unprotected
+		want httpapi.Unprotected
 	}{
-		{"files of two outboxes", func() { publishFrom(&r, "old", id(older, 5)); publishFrom(&r, "new", id(newer, 5)) }, Unprotected{}},
-		{"watermarks below them", func() { settle(older, 4); settle(newer, 4) }, Unprotected{}},
-		{"a watermark after a query", func() { r.asked([]string{spool.ScopedKey("token", id(newer, 5))}); settle(newer, 5) }, Unprotected{}},
-		{"a watermark without a query", func() { settle(older, 5) }, Unprotected{1, []string{"old"}}},
-		{"further files", func() { publishFrom(&r, "old", id(older, 6)); publishFrom(&r, "new", id(newer, 6)) }, Unprotected{2, []string{"old"}}},
-		{"curl and send", func() { publishFrom(&r, spool.UnknownSender, "x"); publishFrom(&r, "laptop", "send-a-1") }, Unprotected{4, []string{"laptop", "old"}}},
-		{"send --wait", func() { r.asked([]string{spool.ScopedKey("token", "send-a-1")}) }, Unprotected{3, []string{"old"}}},
+		{"files of two outboxes", func() { publishFrom(&r, "old", id(older, 5)); publishFrom(&r, "new", id(newer, 5)) }, httpapi.Unprotected{}},
+		{"watermarks below them", func() { settle(older, 4); settle(newer, 4) }, httpapi.Unprotected{}},
+		{"a watermark after a query", func() { r.asked([]string{spool.ScopedKey("token", id(newer, 5))}); settle(newer, 5) }, httpapi.Unprotected{}},
+		{"a watermark without a query", func() { settle(older, 5) }, httpapi.Unprotected{Files: 1, Senders: []string{"old"}}},
+		{"further files", func() { publishFrom(&r, "old", id(older, 6)); publishFrom(&r, "new", id(newer, 6)) }, httpapi.Unprotected{Files: 2, Senders: []string{"old"}}},
+		{"curl and send", func() { publishFrom(&r, spool.UnknownSender, "x"); publishFrom(&r, "laptop", "send-a-1") }, httpapi.Unprotected{Files: 4, Senders: []string{"laptop", "old"}}},
+		{"send --wait", func() { r.asked([]string{spool.ScopedKey("token", "send-a-1")}) }, httpapi.Unprotected{Files: 3, Senders: []string{"old"}}},
 	} {
 		if step.do(); !reflect.DeepEqual(r.unprotected(), step.want) {
 			t.Fatalf("after %s: %+v, want %+v", step.name, r.unprotected(), step.want)
@@ -106,7 +107,7 @@ func TestRetentionIsBoundedAndKeepsItsCount(t *testing.T) {
 		publishFrom(&r, fmt.Sprint("n", id.Epoch%10), id.String())
 		r.settled(id.Spool, []spool.Watermark{{Epoch: id.Epoch, Seq: spool.Closed}})
 	}
-	want := Unprotected{maxEpochs + 10, []string{"n0", "n1", "n2", "n3", "n4"}}
+	want := httpapi.Unprotected{Files: maxEpochs + 10, Senders: []string{"n0", "n1", "n2", "n3", "n4"}}
 	if got := r.unprotected(); !reflect.DeepEqual(got, want) || len(r.epochs) > maxEpochs {
 		t.Errorf("%+v from %d epochs, want %+v", got, len(r.epochs), want)
 	}

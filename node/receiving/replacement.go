@@ -15,27 +15,16 @@ func (in *Inboxes) replacement(ctx context.Context, r *role) transfer.Replacemen
 		}
 		return transfer.ReplacesNothing
 	}
-	out, hasResults := r.outputDirectory()
-	isOrdered := r.cfg.Numbered
-	if isOrdered || !hasResults || in.cfg.AreResultsReplaced == nil {
-		return transfer.ReplacesNothing
-	}
-	if areReplaced := in.cfg.AreResultsReplaced(ctx, out); !areReplaced {
-		return transfer.ReplacesNothing
-	}
-	return transfer.ReplacesJobs
-}
-
-// outputDirectory returns where the consumer of a worker puts its results. For the command work, that is "", which stands
-// for the node's only outbox. ok is false unless each job has results, because the command may be an importer.
-func (r *role) outputDirectory() (path string, ok bool) {
 	watch := each.Watch{Inbox: r.cfg.Spool}
 	serving, err := unlessStalled(&r.monitor, watch.Serving)
-	if err != nil || serving.MayDrop {
-		return "", false
+	mayBeImporter := serving.MayDrop || (serving.RealOut == "" && !r.cfg.IsOfWork)
+	switch {
+	case err != nil, mayBeImporter, r.cfg.Numbered, in.cfg.ReplacementBehind == nil:
+		return transfer.ReplacesNothing
+	case r.cfg.IsOfWork:
+		return in.cfg.ReplacementBehind(ctx, "")
+	case serving.KeepsVersions:
+		return transfer.ReplacesCopiedJobs
 	}
-	if r.cfg.IsOfWork {
-		return "", true
-	}
-	return serving.RealOut, serving.RealOut != ""
+	return in.cfg.ReplacementBehind(ctx, serving.RealOut)
 }

@@ -9,7 +9,8 @@ import (
 )
 
 func TestOrderedWorkerNeedsEveryVersionOfAJob(t *testing.T) {
-	in := &Inboxes{cfg: Config{AreResultsReplaced: func(context.Context, string) bool { return true }}}
+	behind := func(context.Context, string) transfer.Replacement { return transfer.ReplacesJobs }
+	in := &Inboxes{cfg: Config{ReplacementBehind: behind}}
 	for isNumbered, want := range map[bool]transfer.Replacement{false: transfer.ReplacesJobs, true: transfer.ReplacesNothing} {
 		r := &role{cfg: config.Collector{Spool: t.TempDir(), Worker: true, IsOfWork: true, Numbered: isNumbered}}
 		if got := in.replacement(t.Context(), r); got != want {

@@ -2,73 +2,78 @@ package receiving
 
 import (
 	"errors"
-	"slices"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 )
 
-// errNoWorkInbox is returned while no inbox of a worker is open.
-var errNoWorkInbox = errors.New("the worker's inbox is not open")
+var errInboxNotOpen = errors.New("an inbox that may have the job is not open")
 
-// HasWorker reports whether an open inbox has the option worker.
-func (in *Inboxes) HasWorker() bool {
-	return slices.ContainsFunc(in.all(), func(r *role) bool { return r.cfg.Worker })
-}
-
-// awaiting returns the worker whose job awaits its results, or nil.
-func (in *Inboxes) awaiting(id spool.TrackingID) (*role, error) {
-	workers := slices.DeleteFunc(slices.Clone(in.all()), func(r *role) bool { return !r.cfg.Worker })
-	if len(workers) == 0 {
-		return nil, errNoWorkInbox
-	}
-	for _, r := range workers {
-		isAwaited, err := each.AwaitsOutput(r.cfg.Spool, id)
-		if err != nil {
-			return nil, err
+// holderOf returns the inbox that has an output of a job on record, or nil if no inbox of the node has.
+func (in *Inboxes) holderOf(id spool.TrackingID) (*role, spool.ResultState, error) {
+	roles := in.all()
+	var errs []error
+	for _, r := range roles {
+		if !r.acknowledgesProcessed() {
+			continue
 		}
-		if isAwaited {
-			return r, nil
+		state, err := unlessStalled(&r.monitor, func() (spool.ResultState, error) { return each.ResultStateOf(r.cfg.Spool, id) })
+		if err == nil && state != spool.ResultsUnknown {
+			return r, state, nil
 		}
+		errs = append(errs, err, r.inbox.Load().Err()) // an unmounted inbox has no record either
 	}
-	return nil, nil
-}
-
-// holderOf is like awaiting, but returns the only inbox of the command work for every job.
-func (in *Inboxes) holderOf(id spool.TrackingID) (*role, error) {
-	for _, r := range in.all() {
-		if r.cfg.IsOfWork {
-			return r, nil
-		}
+	if len(roles) < len(in.cfg.Network.Registrations()) {
+		errs = append(errs, errInboxNotOpen)
 	}
-	return in.awaiting(id)
+	return nil, spool.ResultsUnknown, errors.Join(errs...)
 }
 
-// AwaitsResults reports whether the job of a worker ends when its results have left the outbox. After false, the results
-// that the caller has seen before the call belong to a job that has failed, was deleted, or is on another node.
-func (in *Inboxes) AwaitsResults(id spool.TrackingID) (bool, error) {
-	r, err := in.awaiting(id)
-	return r != nil, err
+// ResultState implements sending.Jobs.
+func (in *Inboxes) ResultState(id spool.TrackingID) (spool.ResultState, error) {
+	_, state, err := in.holderOf(id)
+	return state, err
 }
 
-// FailJob durably fails a job that awaits its results. It returns false and changes nothing if no sender retains the job,
-// because the results are then all that is left of the job.
-func (in *Inboxes) FailJob(id spool.TrackingID, f spool.Failure) (hasFailed bool, _ error) {
-	r, err := in.holderOf(id)
-	if r == nil {
-		return err == nil, err // the job has just ended in another way
+// SetResultState implements sending.Jobs.
+func (in *Inboxes) SetResultState(id spool.TrackingID, to spool.ResultState, f spool.Failure) error {
+	r, state, err := in.holderOf(id)
+	if !state.IsOpen() {
+		return err
 	}
 	var vanishingNode string // whose own outbox is no safe place for a job
 	if r.cfg.IsOfWork {
 		vanishingNode = in.cfg.NodeID
 	}
-	return unlessStalled(&r.monitor, func() (bool, error) {
-		retained, err := r.inbox.Load().CountRetained([]spool.TrackingID{id}, vanishingNode)
-		if err != nil || retained == 0 {
-			return false, err
+	_, err = unlessStalled(&r.monitor, func() (none struct{}, _ error) {
+		if to == spool.ResultsUnwanted {
+			retained, err := r.inbox.Load().CountRetained([]spool.TrackingID{id}, vanishingNode)
+			if err != nil {
+				return none, err
+			}
+			if retained == 0 { // the results are all that is left of the job
+				to = spool.ResultsFailing
+			}
 		}
-		return true, each.FailOutput(r.cfg.Spool, id, each.Why{Code: f.Code, Reason: f.Cause, Tries: f.Attempts, Output: f.Output})
+		why := each.Why{Code: f.Code, Reason: f.Cause, Tries: f.Attempts, Output: f.Output, Stage: f.Stage}
+		return none, each.SetResultState(r.cfg.Spool, id, to, why)
 	})
+	return err
+}
+
+// hideLaterOutput removes what the commands of later stages have printed, unless the sender may read that in the admin
+// API. A member gets these texts without --send-errors, and the flag of its own runner does not speak for another stage.
+func (j *jobs) hideLaterOutput(all []spool.Job, from spool.Sender) {
+	if !j.isOnMember || from.Proof == spool.ProofMember || from.Proof == spool.ProofUnavailable {
+		return
+	}
+	for i, job := range all {
+		if spool.IsLaterFailure(job.Reason) {
+			all[i].Failure.Cause, _, _ = strings.Cut(job.Failure.Cause, ": ")
+			all[i].Failure.Output = ""
+		}
+	}
 }
 
 // countHeld returns the number of jobs whose results have reached no inbox.

@@ -16,46 +16,38 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// Status is a snapshot of one collector and its inbox.
+// Status is the branch of one inbox in the node's [httpapi.Report], with the issues and the facts from which the node
+// derives its problems. The branch lacks its condition, which the worst issue decides, and the outbox of its worker.
 type Status struct {
-	Collector    config.Collector
-	Address      string         // host:port of the listener, or "tunnel"
-	Contacted    time.Time      // when a sender last made a request; zero for never
-	Stopped      string         // why the inbox has stopped; "" if it runs, even if it is full or unwritable
-	Issues       []health.Issue // the most specific first
-	Warnings     []string
-	Stats        inbox.Stats
-	RefusedConns uint64
-	Each         EachStatus
-	Unprotected  Unprotected
+	httpapi.Spool
+
+	Collector config.Collector
+	Contacted time.Time      // when a sender last made a request; zero for never
+	Issues    []health.Issue // the most specific first
+	Stats     inbox.Stats
+	Consumer  EachStatus
 }
 
 // Statuses returns the status of every collector that listens. It never waits for a disk.
 func (in *Inboxes) Statuses() (all []Status) {
 	for _, r := range in.all() {
 		box := r.inbox.Load()
-		s := Status{
-			Collector:   r.cfg,
-			Address:     r.server.Addr(),
-			Stopped:     r.stopReason(),
-			Warnings:    box.Warnings(),
-			Stats:       box.Stats(),
-			Each:        *r.each.status.Load(),
-			Unprotected: r.retention.unprotected(),
-		}
-		s.Each.isLimited = r.cfg.Worker && r.cfg.MaxUnfinished != 0
-		s.Each = s.Each.withWork(s.Stats.Unread)
-		s.Each.isTracked = r.acknowledgesProcessed()
-		if r.listener != nil {
-			s.RefusedConns = r.listener.Refused()
-		}
+		s := Status{Collector: r.cfg, Stats: box.Stats(), Consumer: *r.each.status.Load()}
+		s.Consumer.isLimited = r.cfg.Worker && r.cfg.MaxUnfinished != 0
+		s.Consumer = s.Consumer.withWork(s.Stats.Unread)
+		s.Consumer.isTracked = r.acknowledgesProcessed()
+		s.Spool = r.reported(s.Stats, s.Consumer)
+		s.Notes = box.Warnings()
 		if at := r.contacted.Load(); at != 0 {
 			s.Contacted = time.Unix(at, 0)
 		}
-		s.Issues = slices.Concat(in.pauseIssues(r), r.issues(), s.Each.issues(r.subject(), r.cfg.Spool))
+		s.Issues = slices.Concat(in.pauseIssues(r), r.issues(), s.Consumer.issues(r.subject(), r.cfg.Spool))
 		if r.acknowledgesProcessed() {
-			s.Issues = append(s.Issues, s.Each.trackingIssues(r.subject(), r.cfg.Spool)...)
-			s.Warnings = append(s.Warnings, s.Each.trackingWarnings()...)
+			s.Issues = append(s.Issues, s.Consumer.trackingIssues(r.subject(), r.cfg.Spool)...)
+			isRequested := r.configured.Acknowledge == config.AcknowledgeProcessed
+			if isRequested || !s.Consumer.Chain.EndsHere() { // by default, results may stay in a plain directory
+				s.Notes = append(s.Notes, s.Consumer.trackingWarnings()...)
+			}
 		}
 		if r.cfg.IsOfWork {
 			s.Issues = issuesOfWork(r.subject(), s.Issues, in.cfg.AdminAddr(), in.cfg.DataDir)
@@ -120,12 +112,6 @@ func (r *role) issues() []health.Issue {
 	}
 	if obstacles := box.Obstacles(); len(obstacles) > 0 {
 		all = append(all, obstacleIssue(r.subject(), obstacles))
-	}
-	if reasons := box.Unrestored(); len(reasons) > 0 {
-		all = append(all, r.subject().Issue("unrestored", spool.Stuck(spool.CodeDisk,
-			message.Format("files that their senders had withdrawn cannot return to the inbox (example: %s)", reasons[0]),
-			"rename any other file with that name in "+r.cfg.Spool+", and check the directory's permissions and free space; the files then return automatically")).
-			Affecting(len(reasons), time.Time{}))
 	}
 	if held := box.InUse(); len(held) > 0 {
 		all = append(all, r.subject().Issue("in use", spool.Waiting(spool.CodeStillOpen,

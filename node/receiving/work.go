@@ -49,7 +49,7 @@ func (s EachStatus) withWork(unread inbox.Unread) EachStatus {
 		w.Files += max(0, unread.Files)
 		w.Oldest = earliest(w.Oldest, unread.Oldest)
 		w.oldestUnread = unread.Oldest
-		w.State = s.workState(unread.Oldest)
+		w.State = s.workState(unread)
 		w.FilesPerS = s.pace.filesPerS()
 		w.IsUrgent = s.isWorker || s.isHeldUp() || s.hasStoppedUnexpectedly()
 	}
@@ -61,7 +61,7 @@ func (s EachStatus) withWork(unread inbox.Unread) EachStatus {
 	return s
 }
 
-// isBypassed reports whether senders keep withdrawing the files of a consumer that finishes none. `bucket-relay each`
+// isBypassed reports whether senders keep recalling the files of a consumer that finishes none. `bucket-relay each`
 // reports its own state.
 func (s EachStatus) isBypassed(unread inbox.Unread) bool {
 	period := unread.Withdrawing
@@ -92,11 +92,12 @@ func (s EachStatus) retryingSince() time.Time {
 	return time.Unix(s.Retries.Since, 0)
 }
 
-func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
+func (s EachStatus) workState(unread inbox.Unread) httpapi.WorkState {
+	oldestUnread := unread.Oldest
 	// The node cannot see whether another consumer runs, only that it takes no files.
 	consumerHasStopped := !s.IsServed() && connector.IsOverdue(oldestUnread) && connector.IsOverdue(s.pace.advanced)
 	hasFailures := s.Retries.Files > 0 || s.isAvoided() || (s.Dead > 0 && s.Serving.LastFailed)
-	isLate := !oldestUnread.IsZero() && time.Since(oldestUnread) >= behindAfter && !s.holdsOnlySpareFiles()
+	isLate := !oldestUnread.IsZero() && time.Since(oldestUnread) >= behindAfter && !s.holdsOnlySpareFiles(unread.Files)
 	finishesFiles := s.pace.filesPerS() > 0
 	switch {
 	case !s.stoppedSince.IsZero(), consumerHasStopped:
@@ -111,9 +112,12 @@ func (s EachStatus) workState(oldestUnread time.Time) httpapi.WorkState {
 	return httpapi.WorkOK
 }
 
-// holdsOnlySpareFiles reports whether the unread files are those that a worker with a limit keeps ready for its busy slots.
-// Their age is the length of a job, and the backlog waits at the senders.
-func (s EachStatus) holdsOnlySpareFiles() bool { return s.isLimited && s.leftSince.IsZero() }
+// holdsOnlySpareFiles reports whether the unread files are those that a worker keeps ready for its busy slots. Their age is
+// the length of a job, and the backlog waits at the senders. Senders other than outboxes can exceed the default limit.
+func (s EachStatus) holdsOnlySpareFiles(unread int) bool {
+	isWithinDefault := s.isWorker && unread <= 2*max(1, s.Serving.Slots)
+	return (s.isLimited || isWithinDefault) && s.leftSince.IsZero()
+}
 
 // isAvoided reports whether senders avoid the worker because it keeps failing. Its failed files move to other workers, so
 // neither a retry nor a dead letter may be left to show that. After a dead letter, only the pause itself counts.
@@ -284,8 +288,8 @@ func issuesOfWork(subject health.Subject, all []health.Issue, adminAddr, dataDir
 			id := message.Choice("ID")
 			issue.SetRemedy("on their sender, %s shows the reasons, %s retries a job, and %s discards it; "+
 				"if no sender lists them, %s deletes them, with BUCKET_RELAY_DATA_DIR set to %s",
-				atSender(message.Run("dead ls")), atSender(message.Run("dead retry", id)),
-				atSender(message.Run("dead rm", id).With("--yes")),
+				message.Run("dead ls").Mention(), message.Run("dead retry", id).Mention(),
+				message.Run("dead rm", id).With("--yes").Mention(),
 				message.Run("dead rm").With("--all").With("--yes").With("--addr", message.Word(adminAddr)), dataDir)
 		default:
 			issue.SetReason("%s", namingWork(issue.ReasonText()))
@@ -303,8 +307,4 @@ func namingWork(text message.Text) message.Text {
 		text[i].Words = eachToWork.Replace(text[i].Words)
 	}
 	return text
-}
-
-func atSender(command message.Command) message.Subject {
-	return command.With("--workers").Mention()
 }

@@ -75,16 +75,16 @@ func TestWorkerIsRatedByItsProgress(t *testing.T) {
 
 func TestLimitedWorkerIsBehindOnlyWithAFreeSlot(t *testing.T) {
 	for _, c := range []struct {
-		isLimited bool
-		running   int
-		want      httpapi.WorkState
-	}{{true, 1, httpapi.WorkOK}, {true, 0, httpapi.WorkBehind}, {false, 1, httpapi.WorkBehind}} {
+		isLimited       bool
+		running, unread int
+		want            httpapi.WorkState
+	}{{true, 1, 9, httpapi.WorkOK}, {true, 0, 1, httpapi.WorkBehind}, {false, 1, 1, httpapi.WorkOK}, {false, 1, 9, httpapi.WorkBehind}} {
 		s := running(0)
 		s.isWorker = true
 		s.isLimited = c.isLimited
 		s.Taken = c.running
 		s.Activity = connector.Activity{Started: time.Now().Add(-time.Hour), Tasks: c.running}
-		if s, _ = observe(EachStatus{}, s, inbox.Unread{Files: 1, Oldest: time.Now().Add(-time.Minute)}); s.Work.State != c.want {
+		if s, _ = observe(EachStatus{}, s, inbox.Unread{Files: c.unread, Oldest: time.Now().Add(-time.Minute)}); s.Work.State != c.want {
 			t.Errorf("%+v: got %s", c, s.Work.State)
 		}
 	}
@@ -178,7 +178,7 @@ func TestIssuesOfWorkNameItsCommands(t *testing.T) {
 	for _, issue := range issuesAtWork(s) {
 		texts += issue.Reason + ": " + issue.Remedy + "\n"
 	}
-	for _, want := range []string{"`bucket-relay work` will retry", "dead ls --workers", "dead retry ID --workers", "dead rm --all --yes --addr 127.0.0.1:1", "DATA_DIR set to data"} {
+	for _, want := range []string{"`bucket-relay work` will retry", "dead ls", "dead retry ID", "dead rm --all --yes --addr 127.0.0.1:1", "DATA_DIR set to data"} {
 		if !strings.Contains(texts, want) || strings.Contains(texts, "each`") {
 			t.Errorf("want %q and no mention of each in:\n%s", want, texts)
 		}

@@ -30,7 +30,7 @@ type Account struct {
 }
 
 // account is the only place that computes an Account. It never waits for a disk.
-func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Account) {
+func (r *role) account(queues []delivery.QueueStatus, totals delivery.Totals, retained spool.Retained) (a Account) {
 	var copied copydir.Status
 	if r.copying != nil {
 		copied = r.copying.Status() // first, because its files move to the outbox
@@ -65,12 +65,11 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 			a.ToGoBytes += max(0, st.QueuedBytes-retained.Bytes)
 		}
 	}
-	retired := delivery.QueueStatus{Retained: r.uploader.RetiredOutcomes()}
 	withJobs := a.Account
 	if retained.Failed > 0 {
 		withJobs.Delivered += r.uploader.FailedWithoutOriginal()
 	}
-	a.Jobs = jobsOf(withJobs, st.Confirmed, retained, append(slices.Clip(queues), retired))
+	a.Jobs = jobsOf(withJobs, st.Confirmed, retained, totals)
 	isIdle := a.Jobs.ToGo == 0 || r.uploader.AwaitsRetries()
 	a.Jobs = r.pace.measure(a.Jobs, isIdle, a.Counting)
 	progress := r.uploader.Progress()
@@ -78,14 +77,14 @@ func (r *role) account(queues []delivery.QueueStatus, retained Retained) (a Acco
 	a.SentBytes = min(progress.SentBytes, a.ToGoBytes)
 	moved := st.FinishedBytes + retained.Bytes + a.SentBytes + progress.Correction
 	a.BytesPerS = r.speed.measure(moved, st.Claimed > 0)
-	if a.BytesPerS > 0 && !a.Counting {
+	if a.BytesPerS > 0 && !a.Counting && a.Jobs.ToGo == 0 { // workers take jobs at their own pace, so Jobs has the one estimate
 		a.LeftS = math.Ceil(float64(a.ToGoBytes-a.SentBytes) / float64(a.BytesPerS))
 	}
 	return a
 }
 
-// RenderedReasons returns the reasons with their remedies.
-func (a *Account) RenderedReasons(render func(message.Text) string) []httpapi.LeftOut {
+// renderedReasons returns the reasons with their remedies.
+func (a *Account) renderedReasons(render func(message.Text) string) []httpapi.LeftOut {
 	all := slices.Clone(a.Reasons)
 	for i, l := range all {
 		if remedy := a.remedies[l.Reason]; remedy != nil {
@@ -217,18 +216,13 @@ const paceSamples = 20
 
 // jobsOf returns the outcomes of an account's files, or zero if no inbox is known to report outcomes. confirmed is the
 // number of delivered files that the outbox retains.
-func jobsOf(a httpapi.Account, confirmed int, retained Retained, queues []delivery.QueueStatus) httpapi.Jobs {
-	var processed, discarded int
-	for _, q := range queues {
-		processed += int(q.Retained.Processed)
-		discarded += int(q.Retained.Discarded)
-	}
-	if retained.Files+processed+discarded == 0 {
+func jobsOf(a httpapi.Account, confirmed int, retained spool.Retained, totals delivery.Totals) httpapi.Jobs {
+	if retained.Files == 0 && totals.Processed+totals.Discarded == 0 {
 		return httpapi.Jobs{}
 	}
 	failed := min(retained.Failed, confirmed+a.ToGo)
 	return httpapi.Jobs{
-		Done:   max(0, a.Delivered-confirmed-discarded),
+		Done:   max(0, a.Delivered-confirmed-int(totals.Discarded)),
 		ToGo:   a.ToGo + confirmed - failed,
 		Failed: a.Failed + failed,
 	}
@@ -324,7 +318,7 @@ func stagesOf(s Status, named []fsm.ClusterName, table fsm.Table) []httpapi.Stag
 		c := counts[cluster]
 		stage := httpapi.Stage{Cluster: string(cluster), Unfinished: c.unfinished, Failed: c.failed, AtLeast: s.Account.Counting}
 		if hasOneCluster {
-			stage.Unfinished = max(c.unfinished, s.Account.unfinished()-c.behind)
+			stage.Unfinished = max(c.unfinished, unfinishedOf(s.Account)-c.behind)
 		} else if unrouted > 0 {
 			stage.AtLeast = true
 		}
@@ -346,7 +340,7 @@ func countQueues(queues []delivery.QueueStatus, table fsm.Table) map[fsm.Cluster
 		if files == 0 {
 			continue
 		}
-		unfinished := files - q.Retained.Failed - q.Retained.Behind
+		unfinished := files - q.Retained.Failed - q.Holders.Behind
 		if q.BlockedBy != "" {
 			unfinished = max(0, unfinished-1) // the account counts that file as failed
 		}
@@ -366,14 +360,45 @@ func countQueues(queues []delivery.QueueStatus, table fsm.Table) map[fsm.Cluster
 			c.unfinished += unfinished
 			c.failed += q.Retained.Failed
 		}
-		c.behind += q.Retained.Behind
+		c.behind += q.Holders.Behind
 		counts[q.Cluster] = c
 	}
 	return counts
 }
 
-// unfinished returns the jobs to go, or the files to go while no inbox is known to report outcomes.
-func (a *Account) unfinished() int {
+// failuresByStage counts the failed jobs by the cluster at which they have failed. As in countQueues, the largest queue of a
+// cluster in mode all stands for that cluster.
+func failuresByStage(queues []delivery.QueueStatus, table fsm.Table) (sums map[string]int) {
+	counts := map[[2]string]int{} // by the queue's cluster and the stage
+	for _, q := range queues {
+		add := func(stage string, jobs int) {
+			way := [2]string{string(q.Cluster), stage}
+			if table.Clusters[q.Cluster].Mode == fsm.ModeAll {
+				counts[way] = max(counts[way], jobs)
+			} else {
+				counts[way] += jobs
+			}
+		}
+		here := q.Retained.Failed
+		for stage, jobs := range q.Holders.FailedLater {
+			add(stage, jobs)
+			here -= jobs
+		}
+		add(string(q.Cluster), here)
+	}
+	maps.DeleteFunc(counts, func(_ [2]string, jobs int) bool { return jobs == 0 })
+	if len(counts) == 0 {
+		return nil
+	}
+	sums = map[string]int{}
+	for way, jobs := range counts {
+		sums[way[1]] += jobs
+	}
+	return sums
+}
+
+// unfinishedOf returns the jobs to go, or the files to go while no inbox is known to report outcomes.
+func unfinishedOf(a *httpapi.Account) int {
 	if a.Jobs == (httpapi.Jobs{}) {
 		return a.ToGo
 	}

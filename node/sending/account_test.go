@@ -7,11 +7,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-func queueWithJobs(cluster fsm.ClusterName, unsent int, retained delivery.Retained) delivery.QueueStatus {
+func queueWithJobs(cluster fsm.ClusterName, unsent int, retained spool.Retained) delivery.QueueStatus {
 	return delivery.QueueStatus{Cluster: cluster, Depth: outbox.Depth{Files: unsent}, Retained: retained}
 }
 
@@ -19,7 +20,7 @@ func TestJobsAreCountedByCluster(t *testing.T) {
 	t.Parallel()
 	type clusters = []fsm.ClusterName
 	table := fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"all": {Mode: fsm.ModeAll}, "one": {Mode: fsm.ModeOne}}}
-	failing := delivery.Retained{Files: 5, Failed: 2}
+	failing := spool.Retained{Files: 5, Failed: 2}
 	for name, tc := range map[string]struct {
 		named     clusters
 		queues    []delivery.QueueStatus
@@ -41,7 +42,7 @@ func TestJobsAreCountedByCluster(t *testing.T) {
 		},
 		"failed and finished files do not count": {
 			named:   clusters{"one"},
-			queues:  []delivery.QueueStatus{queueWithJobs("one", 0, delivery.Retained{Files: 6, Failed: 1, Behind: 2})},
+			queues:  []delivery.QueueStatus{{Cluster: "one", Retained: spool.Retained{Files: 6, Failed: 1}, Holders: delivery.Holders{Behind: 2}}},
 			account: httpapi.Account{ToGo: 10, Jobs: httpapi.Jobs{ToGo: 15, Failed: 1}},
 			want:    []httpapi.Stage{{Cluster: "one", Unfinished: 13, Failed: 1}},
 		},
@@ -62,7 +63,7 @@ func TestJobsAreCountedByCluster(t *testing.T) {
 		},
 		"a former cluster counts while it has files": {
 			named:   clusters{"one"},
-			queues:  []delivery.QueueStatus{queueWithJobs("former", 3, delivery.Retained{}), {Cluster: "empty"}},
+			queues:  []delivery.QueueStatus{queueWithJobs("former", 3, spool.Retained{}), {Cluster: "empty"}},
 			account: httpapi.Account{ToGo: 3},
 			want:    []httpapi.Stage{{Cluster: "former", Unfinished: 3}, {Cluster: "one"}},
 		},
@@ -77,7 +78,7 @@ func TestJobsAreCountedByCluster(t *testing.T) {
 			want:      []httpapi.Stage{{Cluster: "all", AtLeast: true}, {Cluster: "one", AtLeast: true}},
 		},
 	} {
-		s := Status{Queues: tc.queues, Stats: outbox.Stats{Stats: tc.unclaimed}, Account: &Account{Account: tc.account}}
+		s := Status{Queues: tc.queues, Stats: outbox.Stats{Stats: tc.unclaimed}, Account: &tc.account}
 		if got := stagesOf(s, tc.named, table); !slices.Equal(got, tc.want) {
 			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
 		}

@@ -195,16 +195,13 @@ func (v *view) hasLeftovers() bool {
 // closedStatus reports a directory that has leftovers.
 func (v *view) closedStatus(node *Config) Status {
 	c := v.closedCondition(node)
-	s := Status{
-		Config:  config.Uploader{Name: v.record.Name, Spool: v.path},
-		Name:    v.path + " (closed)",
-		Path:    v.path,
-		Closed:  true,
-		Stopped: c.Reason,
-		Queued:  v.left.Files,
-	}
+	s := newStatus(config.Uploader{Name: v.record.Name, Spool: v.path}, v.path+" (closed)", v.path)
+	s.Closed = true
+	s.State = c.Reason
+	s.Queued = v.left.Files
 	if v.left.Files > 0 && v.left.Oldest.Before(time.Now()) {
 		s.Stats.Oldest = v.left.Oldest
+		s.OldestS = secondsSince(v.left.Oldest)
 	}
 	s.Issues = []health.Issue{s.subject().Issue("closed", c).Affecting(v.left.Files, s.Stats.Oldest)}
 	return s

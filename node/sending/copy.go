@@ -92,7 +92,7 @@ func createDefaultSpool(path string) error {
 
 // resendCopied adds the selected files of a copied directory to its backlog.
 func (r *role) resendCopied(
-	ctx context.Context, req httpapi.Resend, pattern spool.Pattern, resend *delivery.Resend, tally *resendTally,
+	ctx context.Context, req httpapi.Resend, matches func(name string) bool, resend *delivery.Resend, tally *resendTally,
 ) error {
 	if diskguard.IsStalled(r.copying.Monitor()) {
 		return diskguard.ErrStalled
@@ -101,10 +101,11 @@ func (r *role) resendCopied(
 	err := r.copying.Resend(ctx, copydir.Resend{
 		To:            resend.Queue(),
 		DryRun:        req.DryRun,
-		OnlyDiscarded: req.Discarded,
+		OnlyDiscarded: req.Unfinished,
+		OmitsSkipped:  req.OmitsSkipped,
 		Selects: func(f outbox.Archived) bool {
 			isTooNew := !req.Until.IsZero() && !f.At.Before(req.Until)
-			if f.At.Before(req.Since) || isTooNew || !pattern.Matches(f.Name) {
+			if f.At.Before(req.Since) || isTooNew || !matches(f.Name) {
 				return false
 			}
 			return tally.selects(f, resend.Skips(f))

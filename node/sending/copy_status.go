@@ -85,7 +85,7 @@ func (c *CopyStatus) leftOut() map[intake.Reason]intake.Count {
 func (c *copying) issues(s Status) (all []health.Issue) {
 	subject := s.subject()
 	dir := s.Config.Copy
-	st := s.Copy
+	st := s.copied
 	warn := func(cause, reason string, remedy message.Text, files intake.Count) {
 		if files.Sample != "" {
 			reason += " (example file: " + files.Sample + ")"
@@ -149,11 +149,11 @@ func (c *copying) issues(s Status) (all []health.Issue) {
 
 // unaskedCondition explains why the files of a tree wait. It prefers an inbox that has joined, because that is a fault.
 func (c *copying) unaskedCondition(s Status) spool.Condition {
-	if joined := slices.DeleteFunc(slices.Clone(s.Copy.Unasked), c.inboxes.isReserved); len(joined) > 0 {
+	if joined := slices.DeleteFunc(slices.Clone(s.copied.Unasked), c.inboxes.isReserved); len(joined) > 0 {
 		return spool.Waiting(spool.CodeCopy, "files wait in the copied directory, because an inbox has not yet responded whether it accepts a tree",
 			message.Format("check the node and the link of %s; the node's log has the error", message.Queue(slices.Min(joined))))
 	}
-	cause, remedy := explainUnjoined(s.Queues, slices.Min(s.Copy.Unasked))
+	cause, remedy := explainUnjoined(s.Queues, slices.Min(s.copied.Unasked))
 	return spool.Waiting(spool.CodeCopy, message.Format("files wait in the copied directory, because %s", cause), remedy)
 }
 

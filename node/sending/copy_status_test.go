@@ -15,7 +15,7 @@ func TestMissingMountBelowACopiedDirectoryIsAnIssue(t *testing.T) {
 	t.Parallel()
 	c := copying{Copier: copydir.New(copydir.Config{}, copydir.Routes{})}
 	all := c.issues(Status{
-		Config: config.Uploader{Copy: "data", Spool: "out"}, Copy: &CopyStatus{Status: copydir.Status{Unmounted: []string{"nas"}}},
+		Config: config.Uploader{Copy: "data", Spool: "out"}, copied: &CopyStatus{Status: copydir.Status{Unmounted: []string{"nas"}}},
 	})
 	if len(all) != 1 || all[0].Code != spool.CodeCopy {
 		t.Fatalf("got %+v", all)

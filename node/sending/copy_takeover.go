@@ -213,7 +213,7 @@ func (t takeover) record(queue, node string, files []spool.Candidate, matches []
 
 // takeoverIssues reports the first inbox that cannot be asked. Its queue may be empty, and then shows no problem.
 func takeoverIssues(s Status) []health.Issue {
-	failed := maps.Clone(s.Copy.Uncompared)
+	failed := maps.Clone(s.copied.Uncompared)
 	maps.DeleteFunc(failed, func(_ string, f copydir.Failure) bool { return time.Since(f.Since) < uncomparedTime })
 	if len(failed) == 0 {
 		return nil
@@ -226,5 +226,5 @@ func takeoverIssues(s Status) []health.Issue {
 	if link.ErrorOf(failed[target].Err).Code == link.CodePaused {
 		c.SetRemedy("copying continues when the pause ends; %s on the node of the inbox shows how to end it", message.Run("status").Mention())
 	}
-	return []health.Issue{s.subject().Issue("takeover", c).Affecting(s.Copy.Backlog.Files, s.Copy.Backlog.Oldest)}
+	return []health.Issue{s.subject().Issue("takeover", c).Affecting(s.copied.Backlog.Files, s.copied.Backlog.Oldest)}
 }

@@ -4,7 +4,7 @@
 // [Outboxes] is the entry point. It opens and closes outboxes, applies reloads, and serves the admin API's routes for
 // queue changes and resends. [Outboxes.Statuses] reports the state as values, which package status converts to JSON.
 // Its [Router] gives the uploaders the table, the rules and the pauses. Its [Flusher] empties the outboxes before a stop.
-// Under the command work, its [Results] connect the outbox to the jobs of the inbox.
+// Its [Results] connect the outboxes to the jobs of the node's inboxes.
 //
 // # Directories
 //

@@ -26,12 +26,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// FetcherStatus is the state of one `bucket-relay fetch`, a separate process that fills an outbox.
-type FetcherStatus struct {
-	fetch.Fetcher
-	Condition spool.Condition // of its worst issue
-}
-
 // fetcherSample is what the node has last read about the fetchers of an outbox.
 type fetcherSample struct {
 	fetchers []fetch.Fetcher
@@ -52,14 +46,14 @@ func (r *role) sampleFetchers() {
 // describe returns the status and the issues of the fetchers of the outbox at path. No issue stops the outbox.
 func (s *fetcherSample) describe(
 	subject health.Subject, path string, ready intake.Readiness,
-) (statuses []FetcherStatus, issues []health.Issue) {
+) (statuses []httpapi.Fetcher, issues []health.Issue) {
 	for _, f := range s.fetchers {
 		own := fetcherIssues(subject, path, f)
 		if ready == intake.DoneFile { // a fetcher does not know the outbox's settings
 			own = append(own, subject.Issue("fetch-done-file "+f.Source, spool.Stuck(spool.CodeFetch, fmt.Sprintf("`bucket-relay fetch` of %s writes no .done files, so its files are not sent under `ready: done-file`", f.Source),
 				"remove `ready: done-file` from this outbox, or retire the fetcher and give it an outbox of its own")))
 		}
-		statuses = append(statuses, FetcherStatus{f, health.Worst(own).Condition})
+		statuses = append(statuses, reportedFetcher(f, health.Worst(own).Condition))
 		issues = append(issues, own...)
 	}
 	if s.err != nil {

@@ -77,7 +77,7 @@ func TestUnfinishedWorkOfAFetcherAges(t *testing.T) {
 func TestFetcherContradictsDoneFiles(t *testing.T) {
 	sample := fetcherSample{fetchers: []fetch.Fetcher{{IsRunning: true}}}
 	for ready, want := range map[intake.Readiness]spool.Status{intake.Auto: spool.StatusOK, intake.DoneFile: spool.StatusStuck} {
-		if statuses, issues := sample.describe(health.Subject{}, "/srv/out", ready); statuses[0].Condition.Status != want || health.Worst(issues).Status != want {
+		if statuses, issues := sample.describe(health.Subject{}, "/srv/out", ready); statuses[0].Condition().Status != want || health.Worst(issues).Status != want {
 			t.Errorf("ready: %s: got %+v, want %s", ready, issues, want)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
+	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -209,7 +211,7 @@ func (f *Flusher) Backlogs() (all []Backlog) {
 	for _, v := range f.dirs.views() {
 		switch {
 		case v.state == statePending:
-			all = append(all, Backlog{Name: v.cfg.Name, Path: v.path, Partial: true, Reason: v.pendingStatus().Stopped})
+			all = append(all, Backlog{Name: v.cfg.Name, Path: v.path, Partial: true, Reason: v.pendingStatus().State})
 		case v.state == stateWaiting && !v.isDrained:
 			all = append(all, Backlog{Name: v.cfg.Name, Path: v.path, Partial: true, Reason: "the former outbox is not open"})
 		case v.state == stateAway:
@@ -271,7 +273,7 @@ func (r *role) finalBacklog() Backlog {
 	if isFlushed := r.unfinished.Load() != nil; !isFlushed {
 		return b
 	}
-	b.LeftOut = r.account(nil, Retained{}).Reasons
+	b.LeftOut = r.account(nil, delivery.Totals{}, spool.Retained{}).Reasons
 	return b
 }
 

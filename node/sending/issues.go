@@ -28,7 +28,7 @@ func (s Status) subject() health.Subject {
 func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 	subject := s.subject()
 	if !claims.OK() {
-		if s.Stats.Full || s.Space.Shortage != "" {
+		if s.Stats.Full || s.space.Shortage != "" {
 			claims = s.withRetained(claims)
 		}
 		all = append(all, subject.Issue("claim", claims).Affecting(s.Queued, s.Stats.Oldest))
@@ -37,7 +37,7 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 		all = append(all, subject.Issue("reserve", s.withRetained(spool.Stuck(spool.CodeDisk, "the disk is full and the outbox's reserve is used up",
 			"free space on the disk of "+s.Path))).Affecting(s.Queued, s.Stats.Oldest))
 	}
-	for _, u := range slices.Concat(s.Rejected, s.Waiting) {
+	for _, u := range s.unclaimed {
 		if u.Condition.OK() {
 			continue
 		}
@@ -62,8 +62,8 @@ func (s Status) issues(claims spool.Condition) (all []health.Issue) {
 				Affecting(s.Stats.Dead-s.countObstructed(), time.Time{}),
 		)
 	}
-	if s.Space.Shortage != "" {
-		all = append(all, subject.Issue("space", s.withRetained(spool.Waiting(spool.CodeDisk, "its disk is full, so programs may fail to write files there: "+s.Space.Shortage,
+	if s.space.Shortage != "" {
+		all = append(all, subject.Issue("space", s.withRetained(spool.Waiting(spool.CodeDisk, "its disk is full, so programs may fail to write files there: "+s.space.Shortage,
 			"the node still sends its files; if that frees too little, free space on the disk of "+s.Path))))
 	}
 	return all
@@ -77,7 +77,7 @@ func queueIssues(queues []delivery.QueueStatus) (all []health.Issue) {
 		hasUnsent := q.Depth.Files > 0 || q.Depth.AtLeast
 		concernsRetained := q.Condition.Status == spool.StatusStuck || q.Condition.Code == spool.CodeRetained || q.LacksWorker
 		isAffected := hasUnsent || (concernsRetained && q.Retained.Files > 0)
-		if Exists(q) && !q.Condition.OK() && isAffected {
+		if isVisible(q) && !q.Condition.OK() && isAffected {
 			issue := health.Issue{Subject: health.Subject{Kind: health.KindQueue, Name: q.Name}, Condition: q.Condition, Cause: q.Condition.Cause()}
 			issue.IsMinor = true               // the outbox warns when its retained files approach a limit
 			if q.State == delivery.StateGone { // its remedy changes with the table, which must not look like a recovery
@@ -221,12 +221,12 @@ func tokenRemedy(table fsm.Table, id fsm.CollectorID) message.Text {
 
 // obstacleIssues reports the dead letters that an entry of an inbox has caused. It names the first such entry.
 func (s Status) obstacleIssues() []health.Issue {
-	if len(s.Obstacles) == 0 {
+	if len(s.obstacles) == 0 {
 		return nil
 	}
-	first := s.Obstacles[0]
+	first := s.obstacles[0]
 	reason := message.Format("files for %s are dead letters: %s", message.Queue(first.Queue), first.Reason)
-	if len(s.Obstacles) > 1 {
+	if len(s.obstacles) > 1 {
 		reason = message.Format("%s; %s shows further directories", reason, message.Run("dead ls"))
 	}
 	retry := message.Run("dead retry").With("--all").
@@ -244,7 +244,7 @@ func (s Status) obstacleIssues() []health.Issue {
 
 // countObstructed returns the number of dead letters that obstacleIssues reports.
 func (s Status) countObstructed() (files int) {
-	for _, o := range s.Obstacles {
+	for _, o := range s.obstacles {
 		files += o.Files
 	}
 	return files

@@ -35,9 +35,9 @@ func TestOutboxHasTheStatusOfItsWorstIssue(t *testing.T) {
 		"claims fail":              {claims: spool.Stuck("", "outbox is gone", "restore it"), status: "stuck", reason: "outbox is gone"},
 		"full disk":                {snapshot: Status{Stats: outbox.Stats{Full: true}}, status: "stuck", reason: "disk is full"},
 		"dead letters":             {snapshot: Status{Stats: outbox.Stats{Dead: 1}}, status: "stuck", reason: "dead letters"},
-		"files being written":      {snapshot: Status{Waiting: []Unclaimed{{Condition: spool.Condition{Reason: "changed"}}}}, status: "ok"},
-		"files without a rule":     {snapshot: Status{Waiting: []Unclaimed{{Condition: spool.Stuck("", "no rule", "add one")}}}, status: "stuck", reason: "no rule"},
-		"rejected entry":           {snapshot: Status{Rejected: []Unclaimed{{Condition: spool.Stuck("", "is a FIFO", "move it")}}}, status: "stuck", reason: "is a FIFO"},
+		"files being written":      {snapshot: Status{unclaimed: []Unclaimed{{Condition: spool.Condition{Reason: "changed"}}}}, status: "ok"},
+		"files without a rule":     {snapshot: Status{unclaimed: []Unclaimed{{Condition: spool.Stuck("", "no rule", "add one")}}}, status: "stuck", reason: "no rule"},
+		"rejected entry":           {snapshot: Status{unclaimed: []Unclaimed{{Condition: spool.Stuck("", "is a FIFO", "move it")}}}, status: "stuck", reason: "is a FIFO"},
 	} {
 		got := health.Worst(c.snapshot.issues(c.claims)).ForSpool()
 		if got.Status != c.status || !strings.Contains(got.Reason, c.reason) || (got.Remedy == "") != got.OK() {
@@ -76,7 +76,7 @@ func TestRewordingKeepsTheCausesOfIssues(t *testing.T) {
 		queue.Depth.Files = 1
 		queue.Condition = spool.Stuck(spool.CodeBlocked, wording, message.Format("%s %s", wording, message.Run("queue skip", message.Queue("c@a"))))
 		files := unclaimedSteps{}.describe(map[intake.Reason]intake.Count{intake.Unrouted(wording): {N: 1, Sample: wording}})
-		for _, issue := range (Status{Name: "out", Queues: []delivery.QueueStatus{queue}, Waiting: files}).issues(spool.Condition{}) {
+		for _, issue := range (Status{Name: "out", Queues: []delivery.QueueStatus{queue}, unclaimed: files}).issues(spool.Condition{}) {
 			all = append(all, issue.Cause)
 		}
 		return all

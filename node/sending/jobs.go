@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
@@ -20,7 +19,7 @@ import (
 
 // serveJobs lists the running jobs of all outboxes. It never waits for a disk.
 func (o *Outboxes) serveJobs(w http.ResponseWriter, r *admin.Request) error {
-	timeout, err := jobsTimeout(r)
+	timeout, err := r.JobsTimeout()
 	if err != nil {
 		return err
 	}
@@ -34,26 +33,14 @@ func (o *Outboxes) serveJobs(w http.ResponseWriter, r *admin.Request) error {
 	}
 	wg.Wait()
 
-	list := jobList{JobList: httpapi.JobList{Running: []httpapi.RunningJob{}}, names: o.node.Catalog().CollectorNames}
+	list := jobList{Running: []httpapi.RunningJob{}, WaitingIn: map[string]int{}, names: o.node.Catalog().CollectorNames}
 	for _, v := range o.dirs.views() {
 		if i := slices.Index(roles, v.role); i >= 0 {
-			list.add(v.role, o.statusOf(v).Account.Account, watched[i])
+			list.add(v.role, *o.statusOf(v).Account, watched[i])
 		}
 	}
 	list.sort()
 	return admin.WriteJSON(w, list.JobList)
-}
-
-func jobsTimeout(r *admin.Request) (time.Duration, error) {
-	q, err := r.Query()
-	if err != nil || !q.Has("timeout") {
-		return httpapi.DefaultJobsTimeout, err
-	}
-	timeout, err := httpapi.ParseDuration(q.Get("timeout"))
-	if err != nil || timeout <= 0 || timeout > httpapi.MaxJobsTimeout {
-		return 0, admin.BadQuery("timeout=%.40q: want a positive duration of at most %s", q.Get("timeout"), httpapi.MaxJobsTimeout)
-	}
-	return timeout, nil
 }
 
 // jobList builds a response from the reports of workers.
@@ -93,7 +80,10 @@ func (l *jobList) add(box *role, a httpapi.Account, watched []delivery.Watched) 
 		l.Sending += w.Sending
 		waiting -= len(w.Running) + w.Sending + w.Unknown
 	}
-	l.Waiting += max(0, waiting) // in mode all, a file is a job at each inbox
+	if waiting > 0 { // in mode all, a file is a job at each inbox
+		l.Waiting += waiting
+		l.WaitingIn[box.name] = waiting
+	}
 	l.Failed += counts.Failed
 	l.Done += counts.Done
 	l.LeftS = max(l.LeftS, counts.LeftS)
@@ -120,15 +110,25 @@ func (o *Outboxes) CountFailed() (files int) {
 	return files
 }
 
+// AwaitFailed is like CountFailed, but first lets the outboxes read the jobs of an earlier run.
+func (o *Outboxes) AwaitFailed(ctx context.Context) int {
+	for _, r := range o.dirs.roles() {
+		if r.uploader.AwaitResumed(ctx) != nil {
+			return max(1, o.CountFailed()) // the caller then asks for the jobs, and gets the error
+		}
+	}
+	return o.CountFailed()
+}
+
 // DeadLetters implements deadletter.Source.
 func (f failedFiles) DeadLetters(selects outbox.DeadSelector) (stores []deadletter.Store) {
 	for _, r := range f.outboxes.dirs.roles() {
-		stores = append(stores, failedStore(r, r.uploader.FailedFiles(selects)))
+		stores = append(stores, f.store(r, r.uploader.FailedFiles(selects)))
 	}
 	return stores
 }
 
-func failedStore(r *role, files *delivery.FailedFiles) deadletter.Store {
+func (f failedFiles) store(r *role, files *delivery.FailedFiles) deadletter.Store {
 	name := r.name
 	matching := func(match func(httpapi.DeadFile) bool) func(delivery.FailedFile) bool {
 		return func(f delivery.FailedFile) bool { return match(failedAsDead(name, f)) }
@@ -139,10 +139,19 @@ func failedStore(r *role, files *delivery.FailedFiles) deadletter.Store {
 			return files.Each(ctx, func(f delivery.FailedFile) error { return visit(f.ID, failedAsDead(name, f)) })
 		},
 		Retry: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			if err := r.uploader.AwaitResumed(ctx); err != nil {
+				return err
+			}
 			r.scanBeforeRetry(ctx)
+			if results := f.outboxes.Results; results != nil { // the request may have retried a job or its result in another outbox
+				results.checkAll(ctx)
+			}
 			return failedProblem(files.Retry(ctx, matching(match)))
 		},
 		Remove: func(ctx context.Context, match func(httpapi.DeadFile) bool) error {
+			if err := r.uploader.AwaitResumed(ctx); err != nil {
+				return err
+			}
 			return failedProblem(files.Remove(ctx, matching(match)))
 		},
 		Notes: files.Notes,
@@ -176,6 +185,7 @@ func failedAsDead(outboxName string, f delivery.FailedFile) httpapi.DeadFile {
 		Reason:    f.Cause,
 		Collector: string(f.Collector),
 		Cluster:   string(f.Cluster),
+		Stage:     f.Stage,
 		Attempts:  f.Attempts,
 		At:        f.At,
 		Output:    f.Output,

@@ -28,10 +28,11 @@ import (
 // opener checks the directories of an outbox and builds its role. It changes no [directory], so it can run in the
 // background while a disk hangs. Safe for concurrent use.
 type opener struct {
-	node   *Config
-	common delivery.Config // settings that all uploaders share
-	router *Router
-	moved  func() // requests a check of the directories
+	node    *Config
+	common  delivery.Config // settings that all uploaders share
+	router  *Router
+	results *Results // may be nil
+	moved   func()   // requests a check of the directories
 
 	droppedCopies atomic.Pointer[droppedCopies] // see followCopies
 }
@@ -78,6 +79,9 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	settings.OpenDir = monitor.Wrap(settings.OpenDir)
 	settings.Logger = log
 	settings.RouteOld = o.router.currentRoutesOf(c).RouteOld
+	if o.results != nil {
+		settings.BeforeDiscard = o.results.failDiscarded
+	}
 	copies := copydir.NewCopies()
 	if c.Copy != "" {
 		settings.Observer = copies
@@ -130,7 +134,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	own.Rate = c.Rate
 	own.SendWindow = window
 	own.HasCentralWindow = c.HasCentralWindow
-	stated := &replacements{ask: links.Replacement, recent: map[link.Endpoint]statedReplacement{}}
+	stated := &replacements{ask: links.Replacement, isCopied: own.IsCopied, recent: map[link.Endpoint]statedReplacement{}}
 	own.SkipsOutdated = stated.skipsOutdated
 	inputs := copydir.NewInputs()
 	if c.Copy != "" {
@@ -191,7 +195,7 @@ func (o *opener) openerFor(c config.Uploader) func(string) (disk.Dir, error) {
 		case c.HasDefaultSpool, filepath.Dir(path) == defaultSpools: // it is a part of the data directory
 			return disk.Open(path)
 		}
-		return o.node.Own.Wrap(disk.Open)(path) // an outbox that the host has replaced is still drained
+		return o.node.Own.Wrap(o.node.Syncs.Wrap(disk.Open))(path) // an outbox that the host has replaced is still drained
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
@@ -62,9 +63,12 @@ type Config struct {
 	MaySend   func(cluster string) bool // reports whether the node's token, if any, permits sending to a cluster
 	Remedies  config.TokenRemedies
 	Mounts    *diskguard.Mounts
-	Own       *disk.Own // the node's own files, which no outbox sends; may be nil
+	Own       *disk.Own      // the node's own files, which no outbox sends; may be nil
+	Syncs     *disk.Deferral // may be nil
 	History   *history.Log
 	Logger    *slog.Logger
+	// NewRender, if not nil, returns the function that words the remedies in one status. That function may cache names.
+	NewRender func() func(message.Text) string
 	// IsFirstStart reports that the data directory had no state of a node.
 	IsFirstStart bool
 	// IsFirstDevice, if not nil, asks the network whether no other machine has run under the node's name.
@@ -81,9 +85,10 @@ type Config struct {
 	Poller intake.Poller
 	// RetainingHere returns the collectors of this node that acknowledge processed files.
 	RetainingHere func() map[fsm.CollectorID]bool
-	// Jobs and AwaitSend are set only for the command work. AwaitSend returns nil once the results of a job may be sent.
-	// If they may be sent already, it does so even with a context that has ended.
-	Jobs      Jobs
+	// Jobs, if not nil, learns what becomes of the results in the outboxes. It requires RetainingHere.
+	Jobs Jobs
+	// AwaitSend is set only for the command work. It returns nil once the results of a job may be sent. If they may be
+	// sent already, it does so even with a context that has ended.
 	AwaitSend func(context.Context, spool.TrackingID) error
 }
 
@@ -148,9 +153,11 @@ func New(life context.Context, cfg Config) (*Outboxes, error) {
 	}
 	if cfg.Jobs != nil {
 		o.Results = newResults(o)
+	}
+	if cfg.AwaitSend != nil {
 		common.MaySendResult = o.Results.gate.allows
 	}
-	o.opener = &opener{node: o.node, common: common, router: o.Router, moved: o.checkSoon}
+	o.opener = &opener{node: o.node, common: common, router: o.Router, results: o.Results, moved: o.checkSoon}
 	o.followCopies(slices.Sorted(maps.Keys(cfg.Mounts.Saved())), cfg.Outboxes)
 	return o, nil
 }

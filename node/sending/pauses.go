@@ -357,7 +357,7 @@ func (rt *Router) pauseTargets() pauseTargets {
 }
 
 func (t *pauseTargets) addQueue(q delivery.QueueStatus, mode fsm.Mode) {
-	if Exists(q) {
+	if isVisible(q) {
 		t.existing = append(t.existing, q.Name)
 	}
 	if q.Depth.Files+q.Retained.Files > 0 || q.Depth.AtLeast {

@@ -1,6 +1,7 @@
 package sending
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -24,8 +25,9 @@ const (
 
 // replacements asks inboxes for their [transfer.Replacement]. Only an outdated job causes a query. Safe for concurrent use.
 type replacements struct {
-	ask     func(context.Context, link.Endpoint) (transfer.Replacement, error)
-	queries singleflight.Group
+	ask      func(context.Context, link.Endpoint) (transfer.Replacement, error)
+	isCopied bool // the outbox belongs to a copied directory
+	queries  singleflight.Group
 
 	mu     sync.Mutex
 	recent map[link.Endpoint]statedReplacement
@@ -40,7 +42,8 @@ type statedReplacement struct {
 // skipsOutdated implements delivery.Config.SkipsOutdated.
 func (rs *replacements) skipsOutdated(ctx context.Context, to link.Endpoint) (bool, error) {
 	stated := rs.of(ctx, to)
-	return stated.value == transfer.ReplacesJobs, stated.err
+	skipsCopied := rs.isCopied && stated.value == transfer.ReplacesCopiedJobs
+	return skipsCopied || stated.value == transfer.ReplacesJobs, stated.err
 }
 
 func (rs *replacements) of(ctx context.Context, to link.Endpoint) statedReplacement {
@@ -71,30 +74,34 @@ func (rs *replacements) lookUp(to link.Endpoint) (_ statedReplacement, isRecent 
 	return stated, isKnown && time.Since(stated.at) < replacementAge
 }
 
-// AreResultsReplaced reports whether all inboxes of an outbox replace the results of a job's older version, or are workers
-// whose own results are replaced. dir has no symbolic links, and "" stands for the node's only outbox.
-func (o *Outboxes) AreResultsReplaced(ctx context.Context, dir string) bool {
+// ReplacementBehind returns the [transfer.Replacement] of a worker whose results go to an outbox. It depends on all
+// inboxes of that outbox. dir has no symbolic links, and "" stands for the node's only outbox.
+func (o *Outboxes) ReplacementBehind(ctx context.Context, dir string) transfer.Replacement {
 	roles := o.dirs.roles()
 	i := slices.IndexFunc(roles, func(r *role) bool {
 		realPath, _ := safepath.RealPath(r.cfg.Spool) // a missing directory gets no results
 		return dir == "" || realPath == dir
 	})
 	if i < 0 {
-		return false
+		return transfer.ReplacesNothing
 	}
 	routes := o.Router.currentRoutesOf(roles[i].cfg)
-	clusters := routes.Selectable()
-	for _, name := range clusters {
+	behind := transfer.ReplacesNothing
+	for _, name := range routes.Selectable() {
 		inboxes := routes.Table.Clusters[name].Collectors
 		if len(inboxes) == 0 {
-			return false
+			return transfer.ReplacesNothing
 		}
 		for _, c := range inboxes {
-			stated := roles[i].replacements.of(ctx, link.EndpointOf(o.node.Network.ID(), c))
-			if stated.value == transfer.ReplacesNothing {
-				return false
+			switch stated := roles[i].replacements.of(ctx, link.EndpointOf(o.node.Network.ID(), c)).value; stated {
+			case transfer.ReplacesNothing:
+				return stated
+			case transfer.ReplacesCopiedJobs:
+				behind = stated
+			default:
+				behind = cmp.Or(behind, transfer.ReplacesJobs)
 			}
 		}
 	}
-	return len(clusters) > 0
+	return behind
 }

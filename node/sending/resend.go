@@ -13,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -69,7 +68,7 @@ func (o *Outboxes) serveResend(w http.ResponseWriter, r *admin.Request) error {
 	if !req.DryRun {
 		o.Router.recordResend(req, done)
 		r.ChangeLog().Info("archived files resent by request", "outbox", req.Spool, "since", req.Since, "until", req.Until, "match", req.Match,
-			"discarded", req.Discarded, "to", req.To, "files", done.Queued, "left", done.Files-done.Queued)
+			"unfinished", req.Unfinished, "to", req.To, "files", done.Queued, "left", done.Files-done.Queued)
 	}
 	done.Done = true
 	done.Until = req.Until
@@ -88,7 +87,8 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 	if err != nil {
 		return tally.Resent, err
 	}
-	pattern, err := spool.ParsePattern(req.Match)
+	patterns, err := req.Patterns()
+	matches := func(name string) bool { return patterns.Selects(name, "") }
 	if err != nil {
 		return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 	}
@@ -109,12 +109,18 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 		if err != nil {
 			return tally.Resent, fmt.Errorf("%w: %w", httpapi.ErrInvalid, err)
 		}
-		if r.copying != nil || req.Discarded {
+		if r.copying != nil {
 			continue
 		}
-		files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, pattern.Matches)
+		files[i], err = r.outbox.Archived(ctx, req.Since, req.Until, matches)
 		if err != nil {
 			return tally.Resent, fmt.Errorf("%w: cannot read the archive of outbox %s: %w", httpapi.ErrUnavailable, r.name, err)
+		}
+		if req.Unfinished {
+			files[i], err = o.unfinishedAmong(ctx, r, files[i])
+			if err != nil {
+				return tally.Resent, fmt.Errorf("%w: cannot read the history of outbox %s: %w", httpapi.ErrUnavailable, r.name, err)
+			}
 		}
 		files[i] = slices.DeleteFunc(files[i], func(f outbox.Archived) bool {
 			return resends[i].IsPending(f) || !tally.selects(f, resends[i].Skips(f))
@@ -127,7 +133,7 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 		if r.copying == nil {
 			continue
 		}
-		if err := r.resendCopied(ctx, req, pattern, resends[i], tally); err != nil {
+		if err := r.resendCopied(ctx, req, matches, resends[i], tally); err != nil {
 			return tally.Resent, fmt.Errorf("%w: cannot resend from %s: %w", httpapi.ErrUnavailable, r.cfg.Copy, err)
 		}
 	}
@@ -148,10 +154,28 @@ func (o *Outboxes) resend(ctx context.Context, req httpapi.Resend, progress func
 	return tally.Resent, nil
 }
 
+// unfinishedAmong returns the last archived version of each name whose last job was cancelled or removed. A cancel deletes
+// a queued file, so that is a job of an earlier resend, or a job that an operator has discarded at its inbox.
+func (o *Outboxes) unfinishedAmong(ctx context.Context, r *role, files []outbox.Archived) (unfinished []outbox.Archived, _ error) {
+	if len(files) == 0 {
+		return nil, nil
+	}
+	sizes, err := o.node.History.Unfinished(ctx, r.name)
+	for _, f := range slices.Backward(files) {
+		if size, isUnfinished := sizes[f.Name]; isUnfinished && size == f.Size {
+			unfinished = append(unfinished, f)
+		}
+		delete(sizes, f.Name)
+	}
+	slices.Reverse(unfinished)
+	return unfinished, err
+}
+
 // withArchive returns the named outbox, or all outboxes that have an archive or a copied directory.
 func (o *Outboxes) withArchive(name string) (roles []*role, err error) {
 	add := message.Run("add").With("--send", message.Choice("CLUSTER")).With("--archive", message.Choice("DIRECTORY"))
-	remedy := message.Format("only archived files can be resent; to archive future files, run %s on the sender", add.Mention())
+	remedy := message.Format("only archived files can be resent; to archive future files, run %s on the sender, or for a site %s on a member",
+		add.Mention(), message.Run("sites set", message.Choice("SITE")).With("--send", message.Word("CLUSTER,keep=7d")).Mention())
 	for _, r := range o.dirs.roles() {
 		switch {
 		case r.former || (name != "" && r.name != name):

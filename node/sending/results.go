@@ -6,64 +6,71 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/machine/diskguard"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 const (
-	// The pause after a check of the results is resultsPauseFactor times the duration of its scan, within these bounds.
-	minResultsPause    = 500 * time.Millisecond
+	// The pause after a check of the results is resultsPauseFactor times its duration, within these bounds. The command
+	// work has the lower minimum, because its capacity depends on the check.
+	minWorkPause       = 500 * time.Millisecond
+	minResultsPause    = 2 * time.Second
 	maxResultsPause    = 30 * time.Second
 	resultsPauseFactor = 20
-	// obstaclePatience is how long a result waits for a directory that an inbox cannot write to. It covers a few trials.
-	obstaclePatience = 3 * time.Minute
 	// dropPatience is short, because a sender waits for Drop.
 	dropPatience = 2 * time.Second
 )
 
-// Jobs is the inbox of the command work, as its outbox needs it.
+// Jobs is the inboxes of the node, as its outboxes need them.
 type Jobs interface {
-	// AwaitsResults reports whether a job needs the results that were seen before the call.
-	AwaitsResults(spool.TrackingID) (bool, error)
-	// FailJob durably fails a job that awaits its results. It returns false if the job must keep them.
-	FailJob(spool.TrackingID, spool.Failure) (bool, error)
+	// ResultState returns the state of a job's results. Unless it is open, it applies to all results that were seen
+	// before the call.
+	ResultState(spool.TrackingID) (spool.ResultState, error)
+	// SetResultState durably changes a state that is open, and ignores any other job. The results of a job that no sender
+	// retains become failing instead of unwanted.
+	SetResultState(spool.TrackingID, spool.ResultState, spool.Failure) error
 }
 
-// Results makes the outbox of the command work follow the jobs. A result that fails for good fails its job. A job that
-// has failed or was deleted loses its results. Safe for concurrent use.
+// Results makes the outboxes follow the jobs of `each` and `work`. A result that fails or is discarded fails its job. A job
+// that was deleted or has failed for good loses its results, and their dead letters at the next stage. Safe for concurrent use.
 //
 // Only the inbox's journal says which results are needed, so the next start completes an interrupted removal.
 type Results struct {
 	outboxes *Outboxes
 	jobs     Jobs
-	gate     resultGate
-	log      *slog.Logger
-	held     atomic.Int64 // see Held
+	// isCache is set for the command work. It has one inbox and one outbox, and no operator.
+	isCache   bool
+	gate      resultGate
+	log       *slog.Logger
+	held      atomic.Int64 // see Held
+	isLeaving atomic.Bool  // see BeginLeaving
 
-	// Loop owns these fields.
-	unsent map[spool.TrackingID]bool // the jobs whose results had reached no inbox at the last check
-	kept   map[spool.TrackingID]bool // the jobs that keep their failed results
-	pause  time.Duration
+	checking longlock.Mutex            // guards the fields below
+	unsent   map[spool.TrackingID]bool // the jobs whose results had reached no inbox at the last check
+	failures map[*role]*resultFailures
+	lastErr  string
+	scanTime time.Duration // of the last check, without its requests
 }
 
-// newResults returns the results of a node with at most one outbox.
 func newResults(o *Outboxes) *Results {
 	return &Results{
 		outboxes: o,
 		jobs:     o.node.Jobs,
+		isCache:  o.node.AwaitSend != nil,
 		gate:     resultGate{life: o.life, jobs: o.node.Jobs, awaitSend: o.node.AwaitSend, isAsking: map[spool.TrackingID]bool{}},
 		log:      o.node.Logger.With("component", "uploader"),
-		kept:     map[spool.TrackingID]bool{},
+		failures: map[*role]*resultFailures{},
 	}
 }
 
@@ -102,64 +109,76 @@ func (rs *Results) Drop(ctx context.Context, ids []spool.TrackingID) error {
 	return ctx.Err()
 }
 
+// BeginLeaving makes all failures final, because a worker that has left cannot report their end. It handles the present
+// failures before it returns.
+func (rs *Results) BeginLeaving(ctx context.Context) {
+	rs.isLeaving.Store(true)
+	rs.checkAll(ctx)
+}
+
 // Loop checks the results until ctx ends.
 func (rs *Results) Loop(ctx context.Context) {
-	var lastError string
-	for await.Sleep(ctx, max(minResultsPause, rs.pause)) {
-		roles := rs.outboxes.dirs.roles()
-		if len(roles) == 0 {
-			continue
-		}
-		err := rs.check(ctx, roles[0])
-		if err == nil || ctx.Err() != nil {
-			lastError = ""
-		} else if err.Error() != lastError {
-			lastError = err.Error()
-			rs.log.Warn("cannot check the results, so their jobs may stay unfinished", "err", err)
-		}
+	minPause := minResultsPause
+	if rs.isCache {
+		minPause = minWorkPause
+	}
+	for pause := minPause; await.Sleep(ctx, pause); {
+		pause = min(maxResultsPause, max(minPause, resultsPauseFactor*rs.checkAll(ctx)))
 	}
 }
 
-// check fails the jobs of failed results, counts the held jobs, and drops the results that are not needed.
-func (rs *Results) check(ctx context.Context, r *role) error {
-	st := r.outbox.Stats()
-	if st.Unclaimed+st.Claimed+st.Retained+st.Dead+len(st.Rejected) == 0 {
-		rs.count(nil)
-		return nil
+// checkAll checks each outbox, logs a new error, and returns the time that the scans have taken.
+func (rs *Results) checkAll(ctx context.Context) time.Duration {
+	rs.checking.Lock()
+	defer rs.checking.Unlock()
+	rs.scanTime = 0
+	if len(rs.outboxes.node.RetainingHere()) == 0 { // no file of an inbox is a job
+		return 0
 	}
-	queues := r.uploader.Status()
+	roles := rs.outboxes.dirs.roles()
+	maps.DeleteFunc(rs.failures, func(r *role, _ *resultFailures) bool { return !slices.Contains(roles, r) })
+	var errs []error
+	for _, r := range roles {
+		errs = append(errs, rs.check(ctx, r))
+	}
+	if err := errors.Join(errs...); err == nil || ctx.Err() != nil {
+		rs.lastErr = ""
+	} else if err.Error() != rs.lastErr {
+		rs.lastErr = err.Error()
+		rs.log.Warn("cannot check the results, so their jobs may stay unfinished", "err", err)
+	}
+	return rs.scanTime
+}
+
+// check updates the jobs of an outbox's failed results, counts the held jobs, and drops the results that are not needed.
+func (rs *Results) check(ctx context.Context, r *role) error {
+	if rs.failures[r] == nil {
+		rs.failures[r] = &resultFailures{role: r, jobs: rs.jobs, placeOf: rs.placeOf, isCache: rs.isCache}
+	}
+	failures := rs.failures[r]
 	began := time.Now()
-	unsent, err := r.scanResults(ctx, false)
-	rs.pause = min(maxResultsPause, resultsPauseFactor*time.Since(began))
+	found, err := failures.scan(ctx)
 	if err != nil {
 		return err
 	}
-	failures := rs.failuresOf(unsent)
-	if slices.ContainsFunc(queues, hasFailedFiles) {
-		if err := rs.addRetainedFailures(ctx, r, failures); err != nil {
-			return err
+	changes := failures.compare(found, rs.isLeaving.Load())
+	rs.scanTime += time.Since(began)
+	applyErr := failures.apply(ctx, changes)
+	suspects := changes.suspects
+	if rs.isCache {
+		rs.count(jobsAtNoInbox(found.unsent, found.queues), failures.reported)
+		for _, res := range found.unsent {
+			suspects[res.Job] = true
 		}
 	}
-	_, failErr := rs.fail(failures)
-	rs.count(jobsAtNoInbox(unsent, queues))
-
-	suspects := map[spool.TrackingID]bool{}
-	for _, res := range unsent {
-		suspects[res.Job] = true
-	}
-	for job := range failures {
-		suspects[job] = true
-	}
-	return errors.Join(failErr, rs.dropNeedless(ctx, r, suspects))
+	return errors.Join(applyErr, rs.dropNeedless(ctx, r, suspects))
 }
 
-func hasFailedFiles(q delivery.QueueStatus) bool { return q.Retained.Failed > 0 }
-
-// count counts the jobs that were among the unsent jobs of the last check too.
-func (rs *Results) count(unsent map[spool.TrackingID]bool) {
+// count counts the jobs that have not failed, and were among the unsent jobs of the last check too.
+func (rs *Results) count(unsent map[spool.TrackingID]bool, failed map[spool.TrackingID]spool.ResultState) {
 	var held int64
 	for job := range unsent {
-		if rs.unsent[job] && !rs.kept[job] {
+		if _, hasFailed := failed[job]; rs.unsent[job] && !hasFailed {
 			held++
 		}
 	}
@@ -167,60 +186,14 @@ func (rs *Results) count(unsent map[spool.TrackingID]bool) {
 	rs.held.Store(held)
 }
 
-// failuresOf returns one failure for each job with a dead letter, or with a result that the outbox never takes.
-func (rs *Results) failuresOf(unsent []outbox.Result) map[spool.TrackingID]spool.Failure {
-	failures := map[spool.TrackingID]spool.Failure{}
-	for _, res := range unsent {
-		switch dead := res.Dead; {
-		case isUnsendable(res.Waits):
-			cause := fmt.Sprintf("its result %q cannot be sent (%s)", res.Name, res.Waits.Text)
-			failures[res.Job] = spool.Failure{Code: string(res.Waits.Code), Attempts: 1, Cause: cause}
-		case dead == nil:
-		case dead.Code == link.CodeUnwritable && time.Since(dead.At) < obstaclePatience:
-		default:
-			subject := fmt.Sprintf("its result %q", res.Name)
-			if isRunRejected(res) { // the reason names the result that is at fault
-				subject = "its results"
-			}
-			cause := fmt.Sprintf("%s cannot be delivered to %s: %s", subject, rs.placeOf(dead.Cluster, dead.Collector), dead.Reason)
-			failures[res.Job] = spool.Failure{Code: dead.Code, Attempts: max(1, dead.Attempts), Cause: cause}
-		}
+// failDiscarded implements outbox.Config.BeforeDiscard.
+func (rs *Results) failDiscarded(res outbox.Result) error {
+	cluster, collector, _ := outbox.CutQueueName(res.Queue)
+	if res.IsShared && rs.outboxes.node.Network.Loopback().Former(fsm.CollectorID(collector)).IsReservation {
+		return nil // that inbox has never existed; see Router.release
 	}
-	return failures
-}
-
-// isRunRejected reports whether an inbox with the option results has rejected the whole run of a result.
-func isRunRejected(res outbox.Result) bool {
-	return res.Dead != nil && (res.Dead.Code == link.CodeResultNameTaken || res.Dead.Code == link.CodeRunLost)
-}
-
-func isUnsendable(why intake.Reason) bool {
-	return why.Kind == intake.Intended || why.Code == intake.CodeNameEncoding || why.Code == intake.CodeInvalidName
-}
-
-// addRetainedFailures adds the jobs whose results have failed at their consumers.
-func (rs *Results) addRetainedFailures(ctx context.Context, r *role, failures map[spool.TrackingID]spool.Failure) error {
-	all, err := r.scanResults(ctx, true)
-	if err != nil {
-		return err
-	}
-	jobOf := map[spool.ID]spool.TrackingID{}
-	for _, res := range all {
-		if !rs.kept[res.Job] {
-			jobOf[res.ID] = res.Job
-		}
-	}
-	files := r.uploader.FailedFiles(func(e outbox.DeadEntry) bool { return jobOf[e.ID] != "" })
-	return files.Each(ctx, func(f delivery.FailedFile) error {
-		// The first colon of a reason begins the command's output; see httpapi.DeadFile.WithoutOutput.
-		f.Cause = fmt.Sprintf("its result %q has failed at %s; %s", f.Name, rs.placeOf(string(f.Cluster), string(f.Collector)), f.Cause)
-		if f.Note != nil {
-			f.Cause += "; " + f.Note.String()
-		}
-		f.Attempts = max(1, f.Attempts)
-		failures[jobOf[f.ID]] = f.Failure
-		return nil
-	})
+	cause := fmt.Sprintf("its result %q for cluster %s was discarded", res.Name, cluster)
+	return rs.jobs.SetResultState(res.Job, spool.ResultsIncomplete, spool.Failure{Code: codeResultDiscarded, Attempts: 1, Cause: cause})
 }
 
 // placeOf names a collector for the job's sender, which may not know its id.
@@ -228,70 +201,54 @@ func (rs *Results) placeOf(cluster, collector string) string {
 	return cmp.Or(rs.outboxes.node.Catalog().Name(collector), "cluster "+cluster)
 }
 
-// fail fails the jobs that await their results, and returns them.
-func (rs *Results) fail(failures map[spool.TrackingID]spool.Failure) (map[spool.TrackingID]bool, error) {
-	failed := map[spool.TrackingID]bool{}
-	var errs []error
-	for job, failure := range failures {
-		isAwaited, err := rs.jobs.AwaitsResults(job)
-		if err != nil || !isAwaited || rs.kept[job] {
-			errs = append(errs, err)
-			continue
-		}
-		hasFailed, err := rs.jobs.FailJob(job, failure)
-		switch {
-		case err != nil:
-			errs = append(errs, fmt.Errorf("record that a job has failed: %w", err))
-		case hasFailed:
-			failed[job] = true
-			rs.log.Warn("a job has failed after its command", "reason", failure.Cause)
-		default: // the outbox raises the alarm
-			rs.kept[job] = true
-		}
-	}
-	return failed, errors.Join(errs...)
-}
-
-// dropNeedless drops the results of the suspects that do not await them. It asks again after the scan, because a job may
+// dropNeedless drops the results of the suspects that do not need them. It asks again after the scan, because a job may
 // have run a second time.
 func (rs *Results) dropNeedless(ctx context.Context, r *role, suspects map[spool.TrackingID]bool) error {
-	if err := rs.removeAwaiting(suspects); err != nil || len(suspects) == 0 {
+	if err := rs.keepNeedless(suspects); err != nil || len(suspects) == 0 {
 		return err
 	}
-	all, err := r.scanResults(ctx, true)
+	all, err := r.scanResults(func() ([]outbox.Result, error) { return r.outbox.Results(ctx, true) }, rs.isCache)
 	if err != nil {
 		return err
 	}
-	if err := rs.removeAwaiting(suspects); err != nil {
+	if err := rs.keepNeedless(suspects); err != nil {
 		return err
 	}
-	return r.dropResults(ctx, slices.DeleteFunc(all, func(res outbox.Result) bool { return !suspects[res.Job] }))
+	return r.dropResults(ctx, slices.DeleteFunc(all, func(res outbox.Result) bool { return !suspects[res.Job] }), rs.isLeaving.Load())
 }
 
-func (rs *Results) removeAwaiting(jobs map[spool.TrackingID]bool) error {
+// keepNeedless removes the jobs that may need their results.
+func (rs *Results) keepNeedless(jobs map[spool.TrackingID]bool) error {
 	for job := range jobs {
-		isAwaited, err := rs.jobs.AwaitsResults(job)
+		state, err := rs.jobs.ResultState(job)
 		if err != nil {
 			return err
 		}
-		if isAwaited {
+		if !isNeedless(state, rs.isCache) {
 			delete(jobs, job)
 		}
 	}
 	return nil
 }
 
-// scanResults is like [outbox.Outbox.Results], but stops waiting for a disk that hangs.
-func (r *role) scanResults(ctx context.Context, withRetained bool) ([]outbox.Result, error) {
+// isNeedless reports whether results may be deleted. A cache forgets a job that its sender has taken back. On any other
+// node, an unknown job may belong to a lost inbox or to another node, so its results may be the only copy.
+func isNeedless(state spool.ResultState, isCache bool) bool {
+	return state == spool.ResultsUnwanted || (state == spool.ResultsUnknown && isCache)
+}
+
+// scanResults returns the results of scan, but stops waiting for a disk that hangs. Unless the outbox belongs to a cache,
+// which has no other files, it omits those that no runner follows.
+func (r *role) scanResults(scan func() ([]outbox.Result, error), isCache bool) ([]outbox.Result, error) {
 	var all []outbox.Result // belongs to the scan's goroutine after a stall
 	err := diskguard.UnlessStalled(r.monitor, func() (err error) {
-		all, err = r.outbox.Results(ctx, withRetained)
+		all, err = scan()
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list the results: %w", err)
+		return nil, fmt.Errorf("list the results in the outbox %s: %w", r.name, err)
 	}
-	return all, nil
+	return slices.DeleteFunc(all, func(res outbox.Result) bool { return !isCache && !res.IsLinked }), nil
 }
 
 // jobsAtNoInbox returns the jobs of the unsent results, unless a result is shared and one of its collectors has it.
@@ -314,12 +271,13 @@ func jobsAtNoInbox(unsent []outbox.Result, queues []delivery.QueueStatus) map[sp
 }
 
 // dropResults removes results in the order in which files move. The failed results go last, because they make the next
-// start look at their job.
-func (r *role) dropResults(ctx context.Context, results []outbox.Result) error {
+// start look at their job. Their dead letters at the next stage go with them, unless only the worker's stop is the cause.
+func (r *role) dropResults(ctx context.Context, results []outbox.Result, isLeaving bool) error {
 	if len(results) == 0 {
 		return nil
 	}
 	var unclaimed []outbox.Inode
+	_, failed := r.uploader.FailedFiles(outbox.AllDead).Entries()
 	isQueued := map[outbox.Inode]bool{} // or may be by now
 	hasID := map[spool.ID]bool{}
 	for _, res := range results {
@@ -327,7 +285,7 @@ func (r *role) dropResults(ctx context.Context, results []outbox.Result) error {
 		if res.ID == (spool.ID{}) {
 			unclaimed = append(unclaimed, res.Inode)
 		}
-		if res.Dead == nil {
+		if _, hasFailed := failed[res.ID]; res.Dead == nil && !hasFailed {
 			isQueued[res.Inode] = true
 		}
 	}
@@ -349,7 +307,14 @@ func (r *role) dropResults(ctx context.Context, results []outbox.Result) error {
 		}
 	}
 	selects := func(e outbox.DeadEntry) bool { return hasID[e.ID] }
-	if err := r.uploader.FailedFiles(selects).GiveUp(ctx); err != nil {
+	files := r.uploader.FailedFiles(selects)
+	remove := func(ctx context.Context) error {
+		return files.Remove(ctx, func(delivery.FailedFile) bool { return true })
+	}
+	if isLeaving {
+		remove = files.GiveUp
+	}
+	if err := remove(ctx); err != nil {
 		return err
 	}
 	_, err := r.outbox.DeadLetters().Remove(ctx, selects, func(outbox.Dead) bool { return true })
@@ -369,7 +334,7 @@ type resultGate struct {
 
 // allows implements delivery.Config.MaySendResult.
 func (g *resultGate) allows(job spool.TrackingID) bool {
-	if isAwaited, _ := g.jobs.AwaitsResults(job); !isAwaited { // Results.Loop drops the result, or reports the error
+	if state, err := g.jobs.ResultState(job); err != nil || isNeedless(state, true) { // Results.Loop drops the result, or reports the error
 		return false
 	}
 	ended, cancel := context.WithCancel(context.Background())
@@ -395,61 +360,4 @@ func (g *resultGate) ask(job spool.TrackingID) {
 		defer g.mu.Unlock()
 		delete(g.isAsking, job)
 	})
-}
-
-const (
-	// rejectedPause is the interval at which the number of dead letters is checked.
-	rejectedPause = 5 * time.Second
-	// rejectedRescan is the interval at which the dead letters are read although their number is the same.
-	rejectedRescan = 10 * time.Minute
-)
-
-// LastingJobs is the inboxes with the option worker on a node that the command work has not started.
-type LastingJobs interface {
-	Jobs
-	// HasWorker reports whether the node has such an inbox now.
-	HasWorker() bool
-}
-
-// FailRejectedLoop fails the jobs whose runs an inbox has rejected, until ctx ends.
-//
-// A lasting worker keeps a rejected result as a dead letter, which its operator can retry. An inbox with the option
-// results rejects a whole run instead, so that job fails at its sender, like a job of the command work.
-func (o *Outboxes) FailRejectedLoop(ctx context.Context, jobs LastingJobs) {
-	rs := &Results{outboxes: o, jobs: jobs, log: o.node.Logger.With("component", "uploader"), kept: map[spool.TrackingID]bool{}}
-	checked := map[*role]int{} // the number of dead letters at the last check
-	rescan := time.Now().Add(rejectedRescan)
-	for await.Sleep(ctx, max(rejectedPause, rs.pause)) {
-		if time.Now().After(rescan) {
-			clear(checked)
-			rescan = time.Now().Add(rejectedRescan)
-		}
-		if !jobs.HasWorker() {
-			continue
-		}
-		began := time.Now()
-		for _, r := range o.dirs.roles() {
-			dead := r.outbox.Stats().Dead
-			if dead == checked[r] {
-				continue
-			}
-			checked[r] = dead
-			if err := rs.failRejected(ctx, r); err != nil && ctx.Err() == nil {
-				rs.log.Warn("cannot fail the jobs of rejected results, so the results stay dead letters", "outbox", r.name, "err", err)
-			}
-		}
-		rs.pause = resultsPauseFactor * time.Since(began)
-	}
-}
-
-// failRejected fails the jobs of an outbox's rejected runs, and drops their results. It drops nothing of a job that no
-// inbox of this node awaits, because no sender may have that job.
-func (rs *Results) failRejected(ctx context.Context, r *role) error {
-	all, err := r.scanResults(ctx, false)
-	if err != nil {
-		return err
-	}
-	rejected := slices.DeleteFunc(all, func(res outbox.Result) bool { return !isRunRejected(res) })
-	failed, failErr := rs.fail(rs.failuresOf(rejected))
-	return errors.Join(failErr, rs.dropNeedless(ctx, r, failed))
 }

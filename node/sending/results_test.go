@@ -31,14 +31,20 @@ type fakeJobs struct {
 	fail    func(spool.TrackingID) (bool, error)
 }
 
-func (j *fakeJobs) AwaitsResults(id spool.TrackingID) (bool, error) {
-	return j.readErr == nil && !j.ended[id], j.readErr
+func (j *fakeJobs) ResultState(id spool.TrackingID) (spool.ResultState, error) {
+	if j.readErr != nil || j.ended[id] {
+		return spool.ResultsUnknown, j.readErr
+	}
+	return spool.ResultsAwaited, nil
 }
 
-func (j *fakeJobs) FailJob(id spool.TrackingID, _ spool.Failure) (bool, error) {
+func (j *fakeJobs) SetResultState(id spool.TrackingID, to spool.ResultState, _ spool.Failure) error {
+	if to != spool.ResultsUnwanted {
+		return nil
+	}
 	hasFailed, err := j.fail(id)
 	j.ended[id] = hasFailed && err == nil
-	return hasFailed, err
+	return err
 }
 
 // resultsFixture is the outbox of a worker. Its loop does not run.
@@ -54,6 +60,7 @@ func newResultsFixture(t *testing.T, results map[string]spool.TrackingID) *resul
 	o, r := mustStartIn(t, emptyNetwork{})
 	jobs := &fakeJobs{ended: map[spool.TrackingID]bool{}}
 	o.node.Jobs = jobs
+	o.node.AwaitSend = func(context.Context, spool.TrackingID) error { return nil }
 	o.node.Catalog = func() httpapi.Catalog { return httpapi.Catalog{} }
 	dir, err := disk.Open(r.cfg.Spool)
 	if err != nil {
@@ -164,11 +171,11 @@ func TestSharedResultIsHeldOnlyWhileEveryCollectorLacksIt(t *testing.T) {
 
 func TestUnwritableResultFailsItsJobOnlyAfterSomeTrials(t *testing.T) {
 	t.Parallel()
-	f := newResultsFixture(t, nil)
-	failures := f.failuresOf([]outbox.Result{
+	rf := resultFailures{placeOf: func(cluster, _ string) string { return cluster }}
+	failures := rf.failedJobs(foundResults{unsent: []outbox.Result{
 		{Job: firstJob, Dead: &outbox.Reason{Code: link.CodeUnwritable, At: time.Now()}},
 		{Job: secondJob, Dead: &outbox.Reason{Code: link.CodeUnwritable, At: time.Now().Add(-obstaclePatience)}},
-	})
+	}}, false)
 	if len(failures) != 1 || failures[secondJob].Code != link.CodeUnwritable {
 		t.Errorf("the failures are %+v", failures)
 	}

@@ -30,31 +30,20 @@ const (
 	blockBytes = 4096
 )
 
-// Retained sums up the files that an outbox has delivered and keeps until they are processed.
-type Retained struct {
-	Files, Failed int
-	Bytes         int64
-	Oldest        time.Time // zero if there are no files
-}
-
 // retainedOf returns the total of an outbox's queues. The queues of a cluster in mode all share their files,
 // so the largest stands for the cluster. Clusters may share files too, so the total is scaled down to onDisk,
 // the number of files in all queues.
-func retainedOf(queues []delivery.QueueStatus, table fsm.Table, onDisk int) (total Retained) {
-	byCluster := map[fsm.ClusterName]Retained{}
+func retainedOf(queues []delivery.QueueStatus, table fsm.Table, onDisk int) (total spool.Retained) {
+	byCluster := map[fsm.ClusterName]spool.Retained{}
 	for _, q := range queues {
 		r, sum := q.Retained, byCluster[q.Cluster]
-		switch {
-		case r.Files == 0:
-			continue
-		case table.Clusters[q.Cluster].Mode == fsm.ModeAll:
-			byCluster[q.Cluster] = Retained{Files: max(sum.Files, r.Files), Failed: max(sum.Failed, r.Failed), Bytes: max(sum.Bytes, r.Bytes)}
-		default:
-			byCluster[q.Cluster] = Retained{Files: sum.Files + r.Files, Failed: sum.Failed + r.Failed, Bytes: sum.Bytes + r.Bytes}
+		if table.Clusters[q.Cluster].Mode == fsm.ModeAll {
+			sum = spool.Retained{Files: max(sum.Files, r.Files), Failed: max(sum.Failed, r.Failed), Bytes: max(sum.Bytes, r.Bytes)}
+		} else {
+			sum = sum.Plus(r)
 		}
-		if total.Oldest.IsZero() || r.Oldest.Before(total.Oldest) {
-			total.Oldest = r.Oldest
-		}
+		byCluster[q.Cluster] = sum
+		total.OldestS = max(total.OldestS, r.OldestS)
 	}
 	for _, sum := range byCluster {
 		total.Files += sum.Files
@@ -67,21 +56,24 @@ func retainedOf(queues []delivery.QueueStatus, table fsm.Table, onDisk int) (tot
 		total.Failed = min(total.Failed, onDisk)
 	}
 	if total.Files == 0 {
-		return Retained{}
+		return spool.Retained{}
 	}
 	return total
 }
 
-// failedJobIssues returns the alarm for the failed jobs that only their sender knows.
+// failedJobIssues returns the alarm for the jobs that have failed at workers or at later stages.
 func (s Status) failedJobIssues() []health.Issue {
 	jobs := 0
 	for _, q := range s.Queues {
-		jobs += q.Retained.Unattended
+		jobs += q.Holders.Unattended
 	}
 	if jobs == 0 {
 		return nil
 	}
 	c := spool.Stuck(spool.CodeDeadLetters, "jobs have failed at their workers", delivery.FailedRemedy(""))
+	if s.Config.Copy != "" {
+		c.SetRemedy("%s; if a copied file is at fault, correct it", c.RemedyText())
+	}
 	return []health.Issue{s.subject().Issue("failed jobs", c).Affecting(jobs, time.Time{})}
 }
 
@@ -90,9 +82,10 @@ func (s Status) retainedIssues() (all []health.Issue) {
 	if s.Retained.Files == 0 {
 		return nil
 	}
+	oldest := time.Now().Add(-time.Duration(s.Retained.OldestS * float64(time.Second)))
 	add := func(cause string, c spool.Condition) {
 		if !c.OK() {
-			all = append(all, s.subject().Issue(cause, c).Affecting(s.Retained.Files, s.Retained.Oldest))
+			all = append(all, s.subject().Issue(cause, c).Affecting(s.Retained.Files, oldest))
 		}
 	}
 	add("retained space", s.retainedSpace())
@@ -103,12 +96,12 @@ func (s Status) retainedIssues() (all []health.Issue) {
 // retainedSpace compares the retained files with the space that they could use: their own and the free space.
 func (s Status) retainedSpace() spool.Condition {
 	var share float64
-	if used := diskBytes(s.Retained.Files, s.Retained.Bytes); s.Space.SizeBytes > 0 {
-		share = float64(used) / float64(used+s.Space.FreeBytes)
+	if used := diskBytes(s.Retained.Files, s.Retained.Bytes); s.space.SizeBytes > 0 {
+		share = float64(used) / float64(used+s.space.FreeBytes)
 	}
 	resource := "space"
 	usedInodes := 2 * int64(s.Retained.Files) // each file has a stored receipt
-	if inodes := float64(usedInodes) / float64(usedInodes+s.Space.FreeInodes); s.Space.Inodes > 0 && inodes > share {
+	if inodes := float64(usedInodes) / float64(usedInodes+s.space.FreeInodes); s.space.Inodes > 0 && inodes > share {
 		share = inodes
 		resource = "inodes"
 	}
@@ -169,7 +162,7 @@ type retentionCause struct {
 func causeOfRetention(q delivery.QueueStatus) retentionCause {
 	r := q.Retained
 	collector := message.Collector(holderOf(q), "")
-	isIdle := time.Since(r.LastFinished) >= idleTime && time.Since(r.Oldest) >= idleTime
+	isIdle := time.Since(q.Holders.LastFinished) >= idleTime && r.OldestS >= idleTime.Seconds()
 	switch {
 	case q.Condition.Code == spool.CodeRetained && r.Files < delivery.MaxRetained: // the queries fail
 		return retentionCause{message.Format("of a problem with %s (%s)", collector, q.Condition.ReasonText()), q.Condition.RemedyText(), isIdle}
@@ -181,7 +174,7 @@ func causeOfRetention(q delivery.QueueStatus) retentionCause {
 			lasts:  isIdle,
 		}
 	case r.Failed > 0 && (q.Ordered || 2*r.Failed >= r.Files): // an ordered queue retains all files behind a failed one
-		return retentionCause{message.Format("files have failed at %s", message.Collector(failedAt(q), "")), FailedRemedy(q), true}
+		return retentionCause{message.Format("files have failed at %s", message.Collector(failedAt(q), "")), failedRemedy(q), true}
 	case isIdle:
 		return retentionCause{message.Format("the consumer of %s has stopped finishing files", collector),
 			message.Format("start or repair the program that reads %s", collector), true}
@@ -190,8 +183,8 @@ func causeOfRetention(q delivery.QueueStatus) retentionCause {
 		message.Format("check that the program that reads %s keeps up, and that its outputs are delivered", collector), false}
 }
 
-// FailedRemedy returns the remedy for the failed files that a queue retains, or nil if it has none.
-func FailedRemedy(q delivery.QueueStatus) message.Text {
+// failedRemedy returns the remedy for the failed files that a queue retains, or nil if it has none.
+func failedRemedy(q delivery.QueueStatus) message.Text {
 	if q.Retained.Failed == 0 {
 		return nil
 	}
@@ -200,11 +193,11 @@ func FailedRemedy(q delivery.QueueStatus) message.Text {
 
 // failedAt returns a collector at which a retained file of a queue has failed.
 func failedAt(q delivery.QueueStatus) fsm.CollectorID {
-	return cmp.Or(q.Retained.FailedAt, holderOf(q))
+	return cmp.Or(q.Holders.OfFailed, holderOf(q))
 }
 
 // holderOf returns the collector that has the oldest retained file of a queue. It may be a stand-in.
-func holderOf(q delivery.QueueStatus) fsm.CollectorID { return cmp.Or(q.Retained.Holder, q.Collector) }
+func holderOf(q delivery.QueueStatus) fsm.CollectorID { return cmp.Or(q.Holders.OfOldest, q.Collector) }
 
 // shareText names the highest threshold that a share of at least warnShare has reached.
 func shareText(share float64) string {

@@ -25,10 +25,10 @@ import (
 // retaining returns an outbox with 1 GB of free space. The consumer of its collector k1 finished no file in the
 // last day, and its collector k0 holds one small file.
 func retaining(files int, bytes int64, change func(*Status, *delivery.QueueStatus)) Status {
-	oldest := time.Now().Add(-24 * time.Hour)
-	s := Status{Name: "out", Path: "/srv/out", Space: diskguard.Space{FreeBytes: 1e9, SizeBytes: 1e11}, Queues: []delivery.QueueStatus{
-		{Name: "c@k0", Cluster: "c", Collector: "k0", HasDirectory: true, Retained: delivery.Retained{Files: 1, Bytes: 1, Oldest: oldest}},
-		{Name: "c@k1", Cluster: "c", Collector: "k1", HasDirectory: true, Retained: delivery.Retained{Files: files, Bytes: bytes, Oldest: oldest}},
+	const day = 24 * 3600
+	s := Status{Name: "out", Path: "/srv/out", space: diskguard.Space{FreeBytes: 1e9, SizeBytes: 1e11}, Queues: []delivery.QueueStatus{
+		{Name: "c@k0", Cluster: "c", Collector: "k0", HasDirectory: true, Retained: spool.Retained{Files: 1, Bytes: 1, OldestS: day}},
+		{Name: "c@k1", Cluster: "c", Collector: "k1", HasDirectory: true, Retained: spool.Retained{Files: files, Bytes: bytes, OldestS: day}},
 	}}
 	if change != nil {
 		change(&s, &s.Queues[1])
@@ -39,7 +39,7 @@ func retaining(files int, bytes int64, change func(*Status, *delivery.QueueStatu
 
 func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 	const stopped = "the consumer of inbox k1 has stopped finishing files"
-	working := func(_ *Status, q *delivery.QueueStatus) { q.Retained.LastFinished = time.Now() }
+	working := func(_ *Status, q *delivery.QueueStatus) { q.Holders.LastFinished = time.Now() }
 	unreachable := func(_ *Status, q *delivery.QueueStatus) {
 		q.State, q.Condition = delivery.StateBackoff, spool.Waiting("", "connection refused", "start it")
 	}
@@ -54,7 +54,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"old files are not late":         {retaining(100, 9e8, nil), spool.StatusOK, "", ""},
 		"the inbox reports failed files": {retaining(100, 1e6, failed(100, false)), spool.StatusOK, "", ""},
 		"an unreachable collector":       {retaining(100, 1e6, unreachable), spool.StatusOK, "", ""},
-		"an unknown disk": {retaining(100, 9e9, func(s *Status, _ *delivery.QueueStatus) { s.Space = diskguard.Space{} }),
+		"an unknown disk": {retaining(100, 9e9, func(s *Status, _ *delivery.QueueStatus) { s.space = diskguard.Space{} }),
 			spool.StatusOK, "", ""},
 		"a stuck queue without a backlog": {retaining(1, 1, func(_ *Status, q *delivery.QueueStatus) { q.Condition = spool.Stuck("", "blocked", "unblock") }),
 			spool.StatusStuck, "blocked", "unblock"},
@@ -66,8 +66,8 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"half of the space":            {retaining(100, 1.23e9, nil), spool.StatusWaiting, "(about 1.2 GB) use at least half of the space available to the outbox, because " + stopped, "start or repair"},
 		"most of the space":            {retaining(100, 3e9, nil), spool.StatusStuck, stopped, "/srv/out"},
 		"a slow consumer fills a disk": {retaining(100, 3e9, working), spool.StatusStuck, "inbox k1 has not finished them", "keeps up"},
-		"small files use whole blocks": {retaining(3000, 3000, func(s *Status, _ *delivery.QueueStatus) { s.Space.FreeBytes = 4e6 }), spool.StatusStuck, "space", ""},
-		"most of the inodes": {retaining(2000, 1, func(s *Status, _ *delivery.QueueStatus) { s.Space.Inodes, s.Space.FreeInodes = 5000, 1000 }),
+		"small files use whole blocks": {retaining(3000, 3000, func(s *Status, _ *delivery.QueueStatus) { s.space.FreeBytes = 4e6 }), spool.StatusStuck, "space", ""},
+		"most of the inodes": {retaining(2000, 1, func(s *Status, _ *delivery.QueueStatus) { s.space.Inodes, s.space.FreeInodes = 5000, 1000 }),
 			spool.StatusStuck, "inodes", ""},
 
 		"half of the files":                {retaining(delivery.MaxRetained/2, 1, nil), spool.StatusWaiting, "limit of 100000 files, because " + stopped, "sends no more"},
@@ -75,12 +75,12 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"a slow consumer paces its sender": {retaining(delivery.MaxRetained, 1, working), spool.StatusWaiting, "has not finished them", ""},
 
 		"the inbox is the cause": {retaining(100, 3e9, unreachable), spool.StatusStuck, "cannot ask inbox k1 which files are processed (connection refused)", "start it"},
-		"a stand-in has the files": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) { unreachable(s, q); q.Retained.Holder = "k2" }),
+		"a stand-in has the files": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) { unreachable(s, q); q.Holders.OfOldest = "k2" }),
 			spool.StatusStuck, "the consumer of inbox k2 has stopped", ""},
 		"a stand-in has the dead letters": {retaining(100, 3e9, func(s *Status, q *delivery.QueueStatus) {
 			failed(50, false)(s, q)
-			q.Retained.FailedAt = "k2"
-		}), spool.StatusStuck, "files have failed at inbox k2", "dead ls --workers"},
+			q.Holders.OfFailed = "k2"
+		}), spool.StatusStuck, "files have failed at inbox k2", "dead ls"},
 		"queries fail": {retaining(100, 3e9, func(_ *Status, q *delivery.QueueStatus) {
 			q.Condition = spool.Waiting(spool.CodeRetained, "503", "check it")
 		}),
@@ -89,7 +89,7 @@ func TestRetainedFilesWarnBeforeALimit(t *testing.T) {
 		"one dead letter is not":       {retaining(100, 3e9, failed(1, false)), spool.StatusStuck, stopped, ""},
 		"unless the outbox is ordered": {retaining(100, 3e9, failed(1, true)), spool.StatusStuck, "files have failed", "dead ls"},
 
-		"a full disk": {retaining(10, 52e6, func(s *Status, _ *delivery.QueueStatus) { s.Space.Shortage = "little is free" }),
+		"a full disk": {retaining(10, 52e6, func(s *Status, _ *delivery.QueueStatus) { s.space.Shortage = "little is free" }),
 			spool.StatusWaiting, "little is free; retained files use about 52 MB, because " + stopped, "to release the retained files, start or repair"},
 		"a used reserve": {retaining(10, 52e6, func(s *Status, _ *delivery.QueueStatus) { s.Stats.Full = true }),
 			spool.StatusStuck, "used up; retained files use about 52 MB, because " + stopped, "start or repair"},

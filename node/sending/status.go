@@ -21,40 +21,38 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
-// Status is a snapshot of one outbox. A pending outbox has only Config, Name, Path, Stopped and Issues.
+// Status is the branch of one outbox in the node's [httpapi.Report], with the issues and the facts from which the node
+// derives its problems. The conditions are not rendered yet, and the branch lacks its own, which the worst issue decides.
 type Status struct {
-	Config     config.Uploader // as when the outbox was opened; only its rules can change without reopening it
-	Name, Path string
-	Pending    bool
-	IsUnready  bool           // it is pending for a reason that makes the node not ready
-	Closed     bool           // it is not configured any more, and has files; see closed.go
-	Stopped    string         // why no files are claimed; "" if they are
-	Issues     []health.Issue // of the outbox and its queues, the most specific first
+	httpapi.Spool
+	Listed []httpapi.Queue // the queues that an operator should see
 
-	Account  *Account // nil unless the outbox is open
-	Stats    outbox.Stats
-	InFlight int         // files being sent, each counted once
-	Queued   int         // claimed and unclaimed files that are not in flight
-	Retained Retained    // not part of Queued
-	Waiting  []Unclaimed // files that may be claimed later, sorted by reason
-	Rejected []Unclaimed // entries that cannot be claimed as they are, sorted by reason
-	Queues   []delivery.QueueStatus
-	Totals   delivery.Totals
-	Stages   []httpapi.Stage
-	Outcomes map[fsm.ClusterName]delivery.Outcomes
-	Fetchers []FetcherStatus
-	Copy     *CopyStatus // nil unless a directory is copied into the outbox
+	Config    config.Uploader // as when the outbox was opened; only its rules can change without reopening it
+	IsUnready bool            // it is pending for a reason that makes the node not ready
+	Issues    []health.Issue  // of the outbox and its queues, the most specific first
+	Advice    []string        // the protections that the outbox lacks
+
+	// The remaining fields are zero unless the outbox is open.
+
+	Stats  outbox.Stats
+	Queues []delivery.QueueStatus
 	// NonWorkers has the inboxes without the option worker in clusters that have workers.
 	NonWorkers []fsm.Collector
-	// Obstacles has the entries of inboxes because of which files are dead letters.
-	Obstacles []outbox.Obstacle
-	// WireBytes is the traffic with each collector, by the name of its queue.
-	WireBytes map[string]uint64
-	Swept     uint64 // files that were removed from the archive
-	Throttled bool   // Config.Rate slows deliveries
-	Space     diskguard.Space
+	// TrafficBytes is as in [delivery.Progress].
+	TrafficBytes int64
 
+	account      Account
+	unclaimed    []Unclaimed       // the rejected entries, and then the waiting files
+	copied       *CopyStatus       // nil unless a directory is copied into the outbox
+	obstacles    []outbox.Obstacle // the entries of inboxes because of which files are dead letters
+	space        diskguard.Space
 	mayHideFiles bool // a missing mount or another fault keeps the node from seeing all files
+}
+
+func newStatus(cfg config.Uploader, name, path string) Status {
+	s := Status{Config: cfg, Name: name, Kind: httpapi.KindOutbox, Path: path, Targets: []httpapi.Target{}}
+	s.setCopy(&CopyStatus{})
+	return s
 }
 
 // Statuses returns the status of the open outboxes, including former ones, and then of the pending
@@ -76,7 +74,12 @@ func (o *Outboxes) Statuses() (all []Status) {
 		}
 	}
 	slices.SortFunc(closed, func(a, b Status) int { return cmp.Compare(a.Path, b.Path) })
-	return slices.Concat(all, pending, closed)
+	all = slices.Concat(all, pending, closed)
+	configured := o.Configuration()
+	for i := range all {
+		all[i].setOptions(configured)
+	}
+	return all
 }
 
 // FormerCollectors combines [delivery.Uploader.FormerCollectors] of all outboxes.
@@ -109,55 +112,53 @@ func (o *Outboxes) Blocked() string {
 	return ""
 }
 
-// Exists reports whether an operator should see a queue: it has a directory, and it has files or its
-// collector is in the table.
-func Exists(q delivery.QueueStatus) bool {
-	return q.HasDirectory && (q.State != delivery.StateGone || q.Depth.Files+q.Retained.Files > 0)
-}
-
+// statusOf returns the status of an open outbox.
 func (o *Outboxes) statusOf(v view) Status {
 	r := v.role
 	claims := v.claimCondition()
-	stats, copied := r.stats()
-	s := Status{
-		Config:  r.cfg,
-		Name:    r.name,
-		Path:    r.path(),
-		Stopped: claims.Reason,
-		Stats:   stats,
-		Copy:    copied,
-		Queues:  r.uploader.Status(),
-		Totals:  r.uploader.Totals(),
-		Swept:   r.swept.Load(),
-	}
+	s := newStatus(r.cfg, r.name, r.path())
+	s.State = claims.Reason
+	s.Stats, s.copied = r.stats()
+	s.Queues = r.uploader.Status()
 	s.NonWorkers = r.uploader.NonWorkers()
-	s.Obstacles = r.outbox.DeadLetters().Obstacles()
-	s.InFlight = min(inFlight(s.Queues), s.Stats.Claimed) // one file may be in flight to several collectors
-	s.Queued = s.Stats.Unclaimed + max(0, s.Stats.Claimed-s.InFlight)
-	loopback := o.node.Network.Loopback()
-	steps := o.unclaimedSteps(r, loopback.Table())
-	s.Waiting = steps.describe(s.Stats.Waiting)
-	s.Rejected = steps.describe(s.Stats.Rejected)
-	token := o.ownToken(r)
-	token.explainUnclaimed(s.Waiting)
-	explainMissingTable(s.Waiting, o.node.Network.AwaitingTable())
-	s.Throttled = r.rate != nil && r.rate.Delaying()
+	s.obstacles = r.outbox.DeadLetters().Obstacles()
+	s.mayHideFiles = !claims.OK() || v.strays.Files > 0 || s.copied.mayHideFiles()
 	if space := r.space.Load(); space != nil {
-		s.Space = *space
+		s.space = *space
 	}
-	s.Retained = retainedOf(s.Queues, loopback.Table(), s.Stats.Claimed+s.Stats.Retained)
-	s.mayHideFiles = !claims.OK() || v.strays.Files > 0 || copied.mayHideFiles()
-	s.Account = new(r.account(s.Queues, s.Retained))
-	s.Account.Counting = s.Account.Counting || s.mayHideFiles
-	s.Stages = stagesOf(s, r.uploader.NamedClusters(), loopback.Table())
-	s.Outcomes = r.uploader.Outcomes()
-	s.WireBytes = make(map[string]uint64, len(s.Queues))
+	loopback := o.node.Network.Loopback()
+	render := message.Text.String
+	if o.node.NewRender != nil {
+		render = o.node.NewRender()
+	}
+	s.setCounts(r, loopback.Table(), render)
+
+	steps := o.unclaimedSteps(r, loopback.Table())
+	waiting := steps.describe(s.Stats.Waiting)
+	rejected := steps.describe(s.Stats.Rejected)
+	token := o.ownToken(r)
+	token.explainUnclaimed(waiting)
+	explainMissingTable(waiting, o.node.Network.AwaitingTable())
+	s.unclaimed = slices.Concat(rejected, waiting)
+	if s.copied != nil {
+		waiting = append(waiting, steps.describe(s.copied.leftOut())...)
+	}
+	s.Waiting = reportedUnclaimed(waiting)
+	s.Rejected = reportedUnclaimed(rejected)
 	for i, q := range s.Queues {
-		s.WireBytes[q.Name] = r.links.WireBytes(q.Address)
 		q.Condition = queueCondition(q, loopback)
 		s.Queues[i].Condition = token.explainQueue(q)
 	}
 
+	o.addIssues(&s, v, claims)
+	s.Dead = s.Stats.Dead
+	s.setQueues(render, r.links.WireBytes)
+	return s
+}
+
+// addIssues sets the issues and the fetchers of an open outbox, and completes the conditions of its queues.
+func (o *Outboxes) addIssues(s *Status, v view, claims spool.Condition) {
+	r := v.role
 	s.Issues = s.issues(claims) // their causes do not depend on the outbox
 	for i, issue := range s.Issues {
 		s.Issues[i].Condition = o.selectOutbox(r, issue.Condition)
@@ -173,9 +174,8 @@ func (o *Outboxes) statusOf(v view) Status {
 		s.Fetchers, issues = sample.describe(s.subject(), s.Path, intake.Readiness(r.cfg.Ready))
 		s.Issues = append(s.Issues, issues...)
 	}
-	if copied != nil {
-		s.Waiting = append(s.Waiting, steps.describe(copied.leftOut())...)
-		s.Issues = append(r.copying.issues(s), s.Issues...)
+	if s.copied != nil {
+		s.Issues = append(r.copying.issues(*s), s.Issues...)
 	}
 	s.addFetchDead(int(r.fetchDead.Load()))
 	if reason := r.sweepErr.Load(); reason != nil {
@@ -193,7 +193,6 @@ func (o *Outboxes) statusOf(v view) Status {
 			}
 		}
 	}
-	return s
 }
 
 // selectOutbox adds --outbox to the steps of a remedy whose queue exists in another outbox too.
@@ -229,7 +228,8 @@ func (o *Outboxes) unclaimedSteps(r *role, table fsm.Table) unclaimedSteps {
 
 // pendingStatus reports a pending directory.
 func (v *view) pendingStatus() Status {
-	s := Status{Config: v.cfg, Name: v.cfg.Name, Path: v.configuredPath, Pending: true, IsUnready: !v.awaitsCopiedDir()}
+	s := newStatus(v.cfg, v.cfg.Name, v.configuredPath)
+	s.IsUnready = !v.awaitsCopiedDir()
 	issue := diskguard.ErrorIssue(s.subject(), s.Path, v.cause, v.since)
 	if diskguard.IsStalled(v.opening) {
 		issue = diskguard.StallIssue(s.subject(), outboxPaths(v.cfg))
@@ -241,7 +241,7 @@ func (v *view) pendingStatus() Status {
 	if len(strays) > 0 && v.strays.Hidden { // spools shows only the first issue
 		strays[0].SetReason("%s; also, %s", strays[0].ReasonText(), issue.ReasonText())
 	}
-	s.Stopped = issue.Reason
+	s.State = issue.Reason
 	s.Issues = append(strays, issue)
 	return s
 }

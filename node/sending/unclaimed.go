@@ -45,10 +45,14 @@ func (s unclaimedSteps) describe(byReason map[intake.Reason]intake.Count) (all [
 		if remedy := s.remedy(why, count.Sample); remedy != nil {
 			c.SetRemedy("%s", remedy)
 		}
-		if why.Kind == intake.NoCollector && s.table.InvitesWorkers(fsm.ClusterName(why.Cluster)) {
+		cluster, isKnown := s.table.Clusters[fsm.ClusterName(why.Cluster)]
+		switch {
+		case why.Kind == intake.UnknownCluster && isKnown: // the reason dates from before the table, and a scan can take minutes
+			c = spool.Waiting(spool.CodeUnclaimed, "the scan has not reached the files for cluster "+why.Cluster+" yet", "wait for the scan")
+		case why.Kind == intake.NoCollector && s.table.InvitesWorkers(cluster.Name):
 			c = spool.NoWorker(spool.CodeUnclaimed, why.Cluster)
-			c.Since = count.Oldest
 		}
+		c.Since = count.Oldest
 		all = append(all, Unclaimed{Condition: c, Files: count.N, Sample: count.Sample, why: why})
 	}
 	slices.SortFunc(all, func(a, b Unclaimed) int { return cmp.Compare(a.why.Text, b.why.Text) })

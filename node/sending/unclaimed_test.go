@@ -8,6 +8,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/node/config"
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -66,5 +67,18 @@ func TestNoRemedyChangesACopiedDirectory(t *testing.T) {
 	}
 	if !(config.Uploader{Exclude: []string{"caf?"}}).Selection().Excludes("caf\xe9", false) {
 		t.Error("the suggested pattern does not match an invalid name")
+	}
+}
+
+func TestReasonFromBeforeTheTableIsNoFault(t *testing.T) {
+	t.Parallel()
+	unknown := intake.Reason{Kind: intake.UnknownCluster, Cluster: "videos", Text: "cluster videos is unknown", Remedy: "correct its name"}
+	files := map[intake.Reason]intake.Count{unknown: {N: 1}}
+	if c := (unclaimedSteps{}).describe(files)[0].Condition; c.Status != spool.StatusStuck {
+		t.Errorf("without the cluster: %+v", c)
+	}
+	table := fsm.Table{Clusters: map[fsm.ClusterName]fsm.Cluster{"videos": {Name: "videos"}}}
+	if c := (unclaimedSteps{table: table}).describe(files)[0].Condition; c.Status != spool.StatusWaiting || strings.Contains(c.Reason, "unknown") {
+		t.Errorf("with the cluster: %+v", c)
 	}
 }

@@ -232,13 +232,13 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	guessed := d.guessed()
 	s := w.o.statusOf(v)
 	out.Name = s.Name
-	out.Account = s.Account.Account
-	out.LeftOut = s.Account.RenderedReasons(w.render) // another directory may end the wait before this scan
+	out.Account = *s.Account
+	out.LeftOut = s.account.renderedReasons(w.render) // another directory may end the wait before this scan
 	if !drained.isScanned || d.state() != drained {   // a mount that returns restarts the drain
 		return s
 	}
 	if drained.isPassed {
-		out.LeftOut = s.Account.appendPendingLoss(out.LeftOut)
+		out.LeftOut = s.account.appendPendingLoss(out.LeftOut)
 	}
 	out.LeftOut = d.keepLeftOut(out.LeftOut)
 	if drained.isPassed {
@@ -248,7 +248,7 @@ func (w *waiter) describeOpen(v view, out *httpapi.WaitedDirectory) Status {
 	case drained.lost > 0:
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = fmt.Sprintf("files were deleted, renamed or dropped before they were delivered (%d)", drained.lost)
-	case s.Copy != nil && s.Copy.IsEmpty:
+	case s.copied != nil && s.copied.IsEmpty:
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = "it has become empty"
 	case d.isOvertaken(): // the next poll restarts the drain

@@ -31,7 +31,7 @@ func (w *waiter) lacking(r *role, guessed map[intake.Reason]intake.Count, leftOu
 		case copydir.Unaccepted.Code:
 			all = append(all, l)
 		case copydir.CodeDiscarded:
-			resend := message.Run("resend").With("--discarded")
+			resend := message.Run("resend").With("--unfinished")
 			remedy := w.render(message.Format("to send the cancelled or discarded files, run %s; otherwise move them out of the directory", resend))
 			all = append(all, httpapi.LeftOut{Kind: l.Kind, Reason: l.Reason, Entries: l.Entries, Sample: l.Sample, Remedy: remedy})
 		}

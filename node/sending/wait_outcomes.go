@@ -16,7 +16,6 @@ import (
 
 const (
 	reasonNoOutcomes = "none of its inboxes reports outcomes; give them the option processed or worker"
-	reasonMaxAge     = "an outbox with max_age learns no outcomes"
 	// maxUnreporting limits the inboxes that a state names.
 	maxUnreporting = 20
 	// heldUpTime is how long isHeldUp must hold. It exceeds the pauses after which a copier checks its waiting files again.
@@ -81,9 +80,6 @@ func (ow *outcomeWait) describe(w *waiter, v view, out *httpapi.WaitedDirectory)
 		out.Outcome = httpapi.WaitPending
 	case state.Reporting == delivery.ReportingNone:
 		out.Processing.Unsupported = reasonNoOutcomes
-		if r.cfg.MaxAge > 0 {
-			out.Processing.Unsupported = reasonMaxAge
-		}
 	case hasFailures && r.outbox.Ordered() && !hasEnded:
 		out.Outcome = httpapi.WaitFailed
 		out.Reason = "a file has failed, and the outbox is ordered, so later files may wait behind it"
@@ -147,7 +143,7 @@ func hasEnded(follower *delivery.Follower, d *drain) (hasEnded, hasFailures bool
 
 // isHalted reports whether the files that are to go wait for an operator, so that a failed wait cannot end otherwise.
 func isHalted(s Status) bool {
-	return countBlocked(s.Queues) > 0 || (s.Copy != nil && s.Copy.IsEmpty)
+	return countBlocked(s.Queues) > 0 || (s.copied != nil && s.copied.IsEmpty)
 }
 
 // isHeldUp reports whether files have failed, no job is in progress, and any other file waits behind the failed ones: in an
@@ -158,7 +154,7 @@ func isHeldUp(s Status) bool {
 		return false
 	}
 	entries := s.Stats.Stats
-	if c := s.Copy; c != nil {
+	if c := s.copied; c != nil {
 		isFull := c.Hold == copydir.HeldByBuffer || c.Hold == copydir.HeldByDisk
 		if c.Backlog.Files > 0 && !isFull {
 			return false

@@ -192,7 +192,7 @@ func readByteCounters(outboxes []sending.Status, inboxes []receiving.Status) byt
 	c := byteCounters{out: map[string]int64{}, in: map[string]int64{}}
 	for _, s := range outboxes {
 		if s.Account != nil {
-			c.out[s.Path] = s.Account.TrafficBytes
+			c.out[s.Path] = s.TrafficBytes
 		}
 	}
 	for _, s := range inboxes {

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"fmt"
 	"path/filepath"
 	"slices"
 
@@ -70,26 +69,12 @@ func noteIssues(outboxes []sending.Status, inboxes []receiving.Status) (all []he
 		}
 	}
 	for _, s := range outboxes {
-		add(health.Subject{Kind: health.KindOutbox, Name: s.Name}, outboxNotes(s), s.Stats.Fallbacks)
+		add(health.Subject{Kind: health.KindOutbox, Name: s.Name}, s.Advice, s.Stats.Fallbacks)
 	}
 	for _, s := range inboxes {
-		add(health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}, s.Warnings, nil)
+		add(health.Subject{Kind: health.KindInbox, Name: string(s.Collector.ID)}, s.Notes, nil)
 	}
 	return all
-}
-
-// outboxNotes returns a new slice with the protections that an outbox lacks.
-func outboxNotes(s sending.Status) (notes []string) {
-	notes = append(notes, s.Stats.Fallbacks...)
-	if fault := s.Stats.Versions.Fault; fault != "" {
-		notes = append(notes, fmt.Sprintf("cannot keep or remove previous versions (%s), so new versions may be sent whole; remove %s",
-			fault, filepath.Join(s.Path, ".relay", "versions")))
-	}
-	if s.Stats.Versions.IsTooSmall {
-		notes = append(notes, "some files were sent whole instead of as patches, because the cache of previous versions is too small; "+
-			"raise previous_versions, or free space on this disk")
-	}
-	return notes
 }
 
 // pauseIssues lists each pause, even while no file waits for it.

@@ -13,8 +13,7 @@
 //     page. It holds 120 intervals of 30 seconds, and one minute of counts for each route that carried files.
 //   - Package notify posts problems to webhooks, and package site reports to a member.
 //
-// wire.go is the only file that builds the admin API's JSON objects for spools and queues, whose
-// fields must stay compatible.
+// The outboxes and inboxes fill their own branches of the [httpapi.Report], and tree.go joins them.
 //
 // Subpackage expect reports files that did not arrive, and backupcheck reports changes that no backup has.
 // Subpackage notify calls the webhooks, and query collects the status of other nodes.

@@ -1,8 +1,11 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
@@ -62,6 +65,9 @@ func (r *Reporter) invitationIssues(outboxes []sending.Status, sites []httpapi.S
 			}
 			all = append(all, issue)
 		}
+		if c := dividedRoutes(pool, sites); !c.OK() {
+			all = append(all, subject.Issue("routes", c))
+		}
 		for _, inv := range pool.Invitations {
 			if c := fewServers(inv, r.cfg.Network.InvitedServers(inv.TokenID), members.Members); !c.OK() && now.Before(inv.Expires) {
 				all = append(all, subject.Issue("servers of invitation "+inv.TokenID, c))
@@ -95,6 +101,28 @@ func poolExpiry(pool httpapi.InvitedPool, sites []httpapi.Site, stranded int, no
 		}
 	}
 	return spool.Condition{}
+}
+
+// dividedRoutes describes a stage whose running workers differ in --to. Some jobs then skip a stage that was inserted.
+func dividedRoutes(pool httpapi.InvitedPool, sites []httpapi.Site) spool.Condition {
+	members := map[string][]string{} // by the cluster of their results
+	for _, inv := range pool.Invitations {
+		isInUse := slices.ContainsFunc(sites, func(s httpapi.Site) bool { return s.Token == inv.TokenID && !s.Silent })
+		if inv.Member() != "" && isInUse {
+			members[inv.Results] = append(members[inv.Results], inv.Member())
+		}
+	}
+	if len(members) < 2 {
+		return spool.Condition{}
+	}
+	var routes []string
+	for _, to := range slices.Sorted(maps.Keys(members)) {
+		slices.Sort(members[to])
+		routes = append(routes, fmt.Sprintf("%s (on %s)", cmp.Or(to, "nowhere"), strings.Join(slices.Compact(members[to]), ", ")))
+	}
+	return spool.Waiting(spool.CodeInvitation,
+		fmt.Sprintf("the workers of stage %s send their results to %s, so its jobs take different routes", pool.Name, strings.Join(routes, " and to ")),
+		fmt.Sprintf("repeat the line with `--from %s` and one --to on each of these members, and end any other worker in a terminal", pool.Name))
 }
 
 // hasLastingInbox reports whether a pool has an inbox that needs no invitation for workers.

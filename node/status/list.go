@@ -15,11 +15,15 @@ import (
 // Problems returns the response to GET /v1/problems. It has the same causes as a [Snapshot] that is taken now.
 func (r *Reporter) Problems() httpapi.ProblemList {
 	s := r.read(r.readRoles())
-	list := httpapi.ProblemList{Problems: []httpapi.ListedProblem{}}
+	return httpapi.ProblemList{Problems: r.problems(&s)}
+}
+
+func (r *Reporter) problems(s *Snapshot) []httpapi.ListedProblem {
+	all := []httpapi.ListedProblem{}
 	for _, issue := range s.list() {
-		list.Problems = append(list.Problems, r.listed(&s, issue))
+		all = append(all, r.listed(s, issue))
 	}
-	return list
+	return all
 }
 
 // CompleteHealth adds the list of problems to a member's report for GET /v1/health. An alarm about the members makes

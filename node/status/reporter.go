@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -112,28 +111,6 @@ func (r *Reporter) Status() httpapi.Status {
 	return st
 }
 
-// Spools returns the response to GET /v1/spools: the outboxes, then the inboxes.
-func (r *Reporter) Spools() httpapi.Spools {
-	view := r.cfg.Viewer.View()
-	spools := r.spools(view, r.cfg.Outboxes.Statuses(), r.inboxStatuses())
-	view.NamedSpools(spools)
-	return httpapi.Spools{Spools: spools}
-}
-
-// Queues returns the response to GET /v1/queues.
-func (r *Reporter) Queues() httpapi.QueueList {
-	list := httpapi.QueueList{Queues: []httpapi.Queue{}}
-	view := r.cfg.Viewer.View()
-	for _, s := range r.cfg.Outboxes.Statuses() {
-		queues := queuesOf(view, s)
-		view.Queues(queues)
-		slices.SortStableFunc(queues, func(a, b httpapi.Queue) int { return httpapi.CompareNames(a.Label(), b.Label()) })
-		list.Queues = append(list.Queues, queues...)
-	}
-	r.deductNights(list.Queues)
-	return list
-}
-
 // Blocked returns why the node cannot receive or send files, or "" if it can do both. Neither a stale
 // table nor a failing remote collector makes the node blocked.
 func (r *Reporter) Blocked() string {
@@ -189,7 +166,7 @@ func (r *Reporter) readRoles() roles {
 func (r *Reporter) snapshot() Snapshot {
 	now := r.readRoles()
 	s := r.read(now)
-	s.Spools = r.spools(s.View, now.outboxes, now.inboxes)
+	s.Spools = r.spools(now)
 	s.View.Spools(s.Spools)
 	s.bytes = readByteCounters(now.outboxes, now.inboxes)
 	r.nights.observe(s.Sites, r.cfg.State.Config().AllowedSilence())
@@ -209,30 +186,6 @@ func (r *Reporter) read(now roles) Snapshot {
 	return Snapshot{Status: st, Sites: sites, Issues: issues, View: view}
 }
 
-func (r *Reporter) spools(view display.View, outboxes []sending.Status, inboxes []receiving.Status) []httpapi.Spool {
-	spools := []httpapi.Spool{}
-	for _, s := range outboxes {
-		out := outboxSpool(view, s, r.worst(r.outboxIssues(s)))
-		setOptions(&out, s, r.cfg.Outboxes.Configuration())
-		spools = append(spools, out)
-	}
-	unregistered := r.unregisteredInboxes()
-	for _, s := range inboxes {
-		if issue, found := unregistered[s.Collector.Spool]; found {
-			s.Issues = append(s.Issues, issue.Issue)
-			delete(unregistered, s.Collector.Spool)
-		}
-		out := inboxSpool(s, r.worst(s.Issues))
-		out.Work = workOf(s.Each, outboxes)
-		spools = append(spools, out)
-	}
-	for _, path := range slices.Sorted(maps.Keys(unregistered)) { // their collectors do not listen
-		in := unregistered[path]
-		spools = append(spools, closedInboxSpool(in.id, path, r.sampler.withSince(in.Issue)))
-	}
-	return spools
-}
-
 // status returns the status and the issues that it summarizes. The order of the issues decides which of
 // several equally severe ones the status shows. Readiness depends only on this node, and not on the issues.
 func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []health.Issue) {
@@ -248,8 +201,8 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 	}
 	for _, s := range inboxes {
 		issues = append(issues, s.Issues...)
-		if s.Stopped != "" {
-			st.Reason = cmp.Or(st.Reason, view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), s.Stopped)))
+		if s.State != "" {
+			st.Reason = cmp.Or(st.Reason, view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), s.State)))
 		}
 	}
 	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.IsUnready }); i >= 0 {
@@ -281,7 +234,9 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 	issues = append(issues, r.warningIssues(st)...)
 	st.Ready = st.Reason == ""
 	r.summarize(view, &st, issues)
-	namePauses(view, st.Pauses)
+	for i, p := range st.Pauses {
+		st.Pauses[i].CollectorName = p.CollectorNameIn(view.Names())
+	}
 	return st, issues
 }
 
@@ -305,6 +260,21 @@ func (r *Reporter) basicStatus() httpapi.Status {
 		setListeners(&st, guard)
 	}
 	return st
+}
+
+// setListeners adds the unencrypted requests and the HTTPS certificate to a node's status.
+func setListeners(st *httpapi.Status, guard *keyring.Guard) {
+	total, clients := guard.Plain()
+	st.PlainRequests = &total
+	if ring := guard.Ring(); ring != nil {
+		st.Keys = ring.Names()
+	}
+	for _, c := range clients {
+		st.PlainClients = append(st.PlainClients, httpapi.PlainClient{Address: c.Address, Requests: c.Requests, Last: c.Last.UTC()})
+	}
+	if own := guard.Certificate(); own != nil {
+		st.HTTPS = &httpapi.Certificate{Names: config.CertificateNames(own.Leaf), Expires: own.Leaf.NotAfter.UTC()}
+	}
 }
 
 func (r *Reporter) worst(issues []health.Issue) health.Issue {

@@ -181,7 +181,7 @@ func (s *State) fill(st *httpapi.Status) {
 	defer s.mu.Unlock()
 	st.Version = s.version
 	st.UptimeS = time.Since(s.started).Seconds()
-	st.Disk = diskOf(s.space)
+	st.Disk = httpapi.DiskOf(s.space.FreeBytes, s.space.SizeBytes, s.space.ReserveBytes)
 	st.Loading = httpapi.Loading{Loaded: s.loaded.UTC(), NotReloaded: s.loadErr, NeedsRestart: s.restart}
 }
 

@@ -43,10 +43,13 @@ func TestExpiringCertificateIsLoggedOnce(t *testing.T) {
 	})
 }
 
-func TestRateIsShownInAFittingUnit(t *testing.T) {
-	for rate, want := range map[int64]string{1000: "1 KB/s", 64_500: "64.5 KB/s", 1e6: "1 MB/s"} {
-		if got := rateText(rate); got != want {
-			t.Errorf("rateText(%d) = %q, want %q", rate, got, want)
-		}
+func TestFailureOfAReloadKeepsItsCauseWhenAnotherEnds(t *testing.T) {
+	var s State
+	failures := []health.Failure{{Cause: "inbox a"}, {Cause: "inbox b"}}
+	s.SetFailures(failures)
+	before := s.issues(health.Subject{}, "")
+	s.SetFailures(failures[1:])
+	if after := s.issues(health.Subject{}, ""); after[0].Cause != before[1].Cause || after[0].Cause == before[0].Cause {
+		t.Errorf("got %+v and then %+v", before, after)
 	}
 }

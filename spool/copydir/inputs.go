@@ -12,13 +12,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 )
 
-// maxExtensions bounds the cost of looking for the files that share a stem.
-const maxExtensions = 256
+const (
+	// maxExtensions bounds the cost of looking for the files that share a stem.
+	maxExtensions = 256
+	// maxDeletions is the number of the latest deletions that [Inputs] groups. Each takes about 300 bytes.
+	maxDeletions = 1 << 16
+)
 
 // Inputs reports to an uploader what has become of the originals of its jobs. It reads no disk, and is safe for concurrent use.
 //
 // The records have only hashes of their names. To find the deleted files beside a job, Inputs therefore keeps the extensions
-// of all recorded names, and the latest deletions of each directory.
+// of all recorded names, and the latest deletions of each group; see groupsOf.
 type Inputs struct {
 	loaded     chan struct{} // closed after the copier's first attempt to load the log
 	markLoaded func()
@@ -31,7 +35,7 @@ type Inputs struct {
 // inputNames is what Inputs knows of the recorded names. Its values do not change once they are shared.
 type inputNames struct {
 	extensions []string
-	deleted    map[string][]deletedFile // by directory, the latest first; nil unless the files may be jobs
+	deleted    map[string][]deletedFile // by group, the latest first; nil unless the files may be jobs
 }
 
 type deletedFile struct {
@@ -64,7 +68,7 @@ func (in *Inputs) IsGone(name string) bool {
 }
 
 // DeletedBeside returns the deleted files whose results may have the names of a job's results: the files with its stem, and
-// then others in its directory, each the latest first. After a start, it waits until the log is loaded.
+// then those in its groups, each the latest first. After a start, it waits until the log is loaded.
 func (in *Inputs) DeletedBeside(ctx context.Context, name string) (deleted spool.PathSums) {
 	select {
 	case <-in.loaded:
@@ -74,15 +78,27 @@ func (in *Inputs) DeletedBeside(ctx context.Context, name string) (deleted spool
 	isPresent := func(other string) bool { return other == name || !isDeleted(records.LookUp(other)) }
 	others := slices.DeleteFunc(names.withStemOf(name), isPresent)
 	slices.SortStableFunc(others, func(a, b string) int { return cmp.Compare(records.LookUp(b).AbsentAt, records.LookUp(a).AbsentAt) })
-	for _, f := range names.deleted[path.Dir(name)] {
-		if !isPresent(f.name) {
-			others = append(others, f.name)
+	for _, group := range groupsOf(name) {
+		for _, f := range names.deleted[group] {
+			if !isPresent(f.name) {
+				others = append(others, f.name)
+			}
 		}
 	}
 	for _, other := range others {
 		deleted = deleted.With(other)
 	}
 	return deleted
+}
+
+// groupsOf returns the groups of a file, the narrowest first. The results of two files in one group may have one name:
+//
+//   - The same path without case and extension, because the inbox may ignore case.
+//   - The same name without those, because the inbox may have no subdirectories.
+//   - The same directory, because a command may choose a fixed name.
+func groupsOf(name string) []string {
+	stem := strings.ToLower(strings.TrimSuffix(name, path.Ext(name)))
+	return []string{"/" + stem, path.Base(stem), path.Dir(name) + "/"}
 }
 
 func isDeleted(r ledger.Record) bool {
@@ -104,15 +120,22 @@ func (in *Inputs) isIndexed(l *ledger.Ledger) bool {
 // index reads the names in the log. It must follow each pass that has found a deletion.
 func (in *Inputs) index(ctx context.Context, l *ledger.Ledger) error {
 	names := inputNames{deleted: map[string][]deletedFile{}}
+	var deletions []deletedFile
 	err := l.EachCurrent(ctx, 0, func(e ledger.Entry, r ledger.Record) error {
 		names.addExtension(e.Name)
 		if e.Lane != ledger.LaneRepeat && r.AbsentAt != 0 && !r.IsDirectory() {
-			names.addDeleted(deletedFile{name: e.Name, at: r.AbsentAt})
+			deletions = append(deletions, deletedFile{name: e.Name, at: r.AbsentAt})
+		}
+		if len(deletions) == 2*maxDeletions {
+			deletions = latestOf(deletions)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
+	}
+	for _, f := range latestOf(deletions) {
+		names.addDeleted(f)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -138,15 +161,19 @@ func (n *inputNames) addExtension(name string) {
 	}
 }
 
+// latestOf returns up to maxDeletions of some deletions, the latest first.
+func latestOf(deletions []deletedFile) []deletedFile {
+	slices.SortStableFunc(deletions, func(a, b deletedFile) int { return cmp.Compare(b.at, a.at) })
+	return deletions[:min(len(deletions), maxDeletions)]
+}
+
+// addDeleted adds a deletion that is no later than the others.
 func (n *inputNames) addDeleted(f deletedFile) {
-	dir := path.Dir(f.name)
-	latest := n.deleted[dir]
-	i := slices.IndexFunc(latest, func(other deletedFile) bool { return other.at <= f.at })
-	if i < 0 {
-		i = len(latest)
+	for _, group := range groupsOf(f.name) {
+		if len(n.deleted[group]) < spool.MaxPathSums {
+			n.deleted[group] = append(n.deleted[group], f)
+		}
 	}
-	latest = slices.Insert(latest, i, f)
-	n.deleted[dir] = latest[:min(len(latest), spool.MaxPathSums)]
 }
 
 // withStemOf returns a name with each other extension.

@@ -2,6 +2,7 @@ package copydir
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -39,14 +40,35 @@ func TestJobNamesTheDeletedFilesBesideIt(t *testing.T) {
 					r.scan()
 				}
 				r.start()
-				r.wantDeletedBeside("film.mkv", "film.avi", "c.avi", "b.avi")
+				r.wantDeletedBeside("film.mkv", "film.avi", "other/film.mov", "c.avi")
 
 				r.write("film.avi=1")
 				r.scan()
-				r.wantDeletedBeside("film.mkv", "c.avi", "b.avi", "a.avi")
+				r.wantDeletedBeside("film.mkv", "other/film.mov", "c.avi", "b.avi")
 			})
 		})
 	}
+}
+
+func TestJobNamesItsFormerPathAfterManyRenames(t *testing.T) {
+	run(t, func(r *rig) {
+		r.targets = []string{pool}
+		films := []string{"A", "B", "C", "D", "E", "F"}
+		for _, film := range films {
+			r.write("new/"+film+".avi=1", "old/"+film+"2.avi=2")
+		}
+		r.start()
+		for _, film := range films {
+			r.must(os.Rename(r.path("new/"+film+".avi"), r.path("new/"+strings.ToLower(film)+".avi")))
+			r.must(os.Rename(r.path("old/"+film+"2.avi"), r.path(film+"2.avi")))
+			r.scan()
+		}
+		for name, former := range map[string]string{"new/a.avi": "new/A.avi", "A2.avi": "old/A2.avi"} {
+			if !r.cfg.Inputs.DeletedBeside(r.t.Context(), name).Has(former) {
+				t.Errorf("%s does not follow %s", name, former)
+			}
+		}
+	})
 }
 
 func TestJobNamesItsLatestPredecessors(t *testing.T) {

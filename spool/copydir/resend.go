@@ -17,6 +17,7 @@ type Resend struct {
 	Selects       func(outbox.Archived) bool
 	DryRun        bool
 	OnlyDiscarded bool
+	OmitsSkipped  bool
 	// Wins makes each file replace the version of any other outbox, if it arrives within [outbox.ConflictTime].
 	Wins bool
 
@@ -26,7 +27,8 @@ type Resend struct {
 // resend implements [Copier.Resend].
 func (s *feedSet) resend(ctx context.Context, req Resend, excludes func(name string) bool, conflicts *outbox.Conflicts) error {
 	err := s.ledger.EachCurrent(ctx, 0, func(e ledger.Entry, r ledger.Record) error {
-		isWanted := !req.OnlyDiscarded || r.IsDiscarded()
+		isWithheld := req.OmitsSkipped && r.IsSkipped
+		isWanted := !isWithheld && (!req.OnlyDiscarded || r.IsDiscarded())
 		if e.Lane == ledger.LaneRepeat || r.AbsentAt != 0 || !isWanted || excludes(e.Name) {
 			return nil
 		}

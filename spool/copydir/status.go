@@ -175,7 +175,7 @@ const CodeOwnResult intake.Code = "result"
 var (
 	reasonBacklog    = intake.Reason{Kind: intake.Intended, Text: "is in the backlog of the copied directory, behind the queued files"}
 	reasonSkipped    = intake.Reason{Kind: intake.Intended, Code: "skipped", Text: "existed when the directory was set up, and was skipped"}
-	reasonDiscarded  = intake.Reason{Kind: intake.Intended, Code: CodeDiscarded, Text: "was removed from a queue or from the dead letters, or cancelled; `resend --discarded` sends it"}
+	reasonDiscarded  = intake.Reason{Kind: intake.Intended, Code: CodeDiscarded, Text: "was removed from a queue or from the dead letters, or cancelled; `resend --unfinished` sends it"}
 	reasonOwnResult  = intake.Reason{Kind: intake.Intended, Code: CodeOwnResult, Text: "is a result, and is not sent back to the pool that has made it"}
 	reasonUnwritable = intake.Reason{Kind: intake.Intended, Text: "waits for a directory that an inbox cannot write to; it follows the dead letters of that directory after the repair"}
 	reasonMissed     = intake.Reason{Code: "missed", Text: "was deleted before it could be copied", Remedy: "restore the file"}

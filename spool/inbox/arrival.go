@@ -144,7 +144,7 @@ func (in *Inbox) admitAndStage(
 		return nil, err
 	}
 	a.PossibleDuplicate = a.PossibleDuplicate || in.mayHaveFromOtherSender(k, a)
-	if err := in.beginUpload(a); err != nil {
+	if err := in.beginUpload(k, a); err != nil {
 		in.index.release(k)
 		return nil, err
 	}
@@ -166,9 +166,9 @@ func (in *Inbox) admitAndStage(
 
 // beginUpload counts an upload, unless Config.Admits rejects it. The upload counts until its file is one of the
 // [Inbox.Arrivals], so that concurrent senders cannot exceed a limit.
-func (in *Inbox) beginUpload(a spool.Arrival) error {
+func (in *Inbox) beginUpload(k itemKey, a spool.Arrival) error {
 	others := int(in.counts.receiving.Add(1)) - 1
-	if in.cfg.Admits == nil || a.IgnoresLimit || in.cfg.Admits(others) {
+	if in.cfg.Admits == nil || a.IgnoresLimit || in.cfg.Admits(others, k.kind == keyItem) {
 		return nil
 	}
 	in.counts.receiving.Add(-1)
@@ -378,8 +378,7 @@ func (in *Inbox) Progress(key string) (spool.Progress, error) {
 
 // Settle records a sender's watermarks without blocking. With the next group, the inbox drops the
 // rows and parts of the items up to each watermark. From then on it returns *SettledError for them.
-// Settle ignores watermarks of unknown epochs and watermarks below the current one. No watermark passes a withdrawn
-// file, which may be the last good copy.
+// Settle ignores watermarks of unknown epochs and watermarks below the current one.
 func (in *Inbox) Settle(id spool.SpoolID, watermarks []spool.Watermark) {
 	for _, w := range watermarks {
 		in.index.addWatermark(epochKey{spool: id, epoch: w.Epoch}, w.Seq)

@@ -52,18 +52,19 @@ type Config struct {
 	// AcknowledgeProcessed asks senders to retain each file until [Inbox.States] reports it as processed.
 	// It excludes ConflictReplace and needs extended attributes; see [CheckTags].
 	AcknowledgeProcessed bool
-	// Worker lets senders withdraw their unread files; see [Inbox.Act]. It needs AcknowledgeProcessed.
+	// JournalIsProof is set if Journal never takes the mere absence of a file for its success. A break in continuity then
+	// forgets nothing.
+	JournalIsProof bool
+	// Worker makes the inbox's files jobs of a pool; see [Inbox.Recall]. It needs AcknowledgeProcessed.
 	Worker bool
 	// Admits reports whether the inbox may receive a new file beside this many uploads in flight. Otherwise the file is
 	// rejected with spool.ErrAtLimit. Nil admits every file. It is called concurrently, and may call the inbox.
-	Admits func(receiving int) bool
+	Admits func(receiving int, isFromOutbox bool) bool
 	// Cluster is the inbox's cluster. The runs and ids of its consumer's outputs depend on it; see spool.Run.Pool.
 	Cluster string
 	// Journal is asked about the files that have left the inbox. If it is nil, they count as processed.
 	Journal Journal
-	// HasOutput, if not nil, reports whether a pending file is [spool.ProcessingOutputPending].
-	HasOutput func(inbox disk.Dir, id spool.TrackingID) bool
-	// Retries, if not zero, lets senders withdraw the files that await another attempt of the consumer.
+	// Retries, if not zero, lets senders recall the files that await another attempt of the consumer.
 	Retries Retries
 	// WasAway says that the collector has used another inbox since this one was last open. With
 	// AcknowledgeProcessed, Open then forgets the absent files, so that their senders deliver them again.

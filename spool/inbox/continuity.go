@@ -41,7 +41,7 @@ const (
 const (
 	causeAway    = "the collector has used another inbox directory meanwhile"
 	causeCopied  = "the inbox directory or its ledger is a copy, or was restored from a backup"
-	causeNoStage = ".relay/stage was removed, and may have held withdrawn files"
+	causeNoStage = ".relay/stage was removed, and may have held recalled files"
 )
 
 // location identifies the directory and the file in which a ledger was last open.
@@ -78,7 +78,7 @@ func (in *Inbox) checkContinuity(cause string) error {
 	if err != nil {
 		return err
 	}
-	if cause != "" {
+	if cause != "" && !in.cfg.JournalIsProof {
 		w.forget, err = in.unaccountedFiles()
 		if err != nil {
 			return fmt.Errorf("%s, and its files cannot be checked: %w", cause, err)

@@ -15,7 +15,7 @@
 //	takeover.go    compares copied files with the files that another program has left
 //	verify.go      extends that comparison to the files that the sender has delivered
 //	processed.go   reports whether files are processed, and forgets lost files
-//	withdraw.go    withdraws, restores and removes the unread files of a worker, and discards cancelled files
+//	recall.go      deletes the unread files that their sender has recalled or cancelled
 //	unread.go      counts the unread files on demand
 //	status.go      reports counters, errors and warnings
 //	recover.go     recovers after a crash or a disk error
@@ -43,7 +43,7 @@
 //	runStore       runs*.go                publishes the results of a run together, and keeps their records
 //	nameClaims     runs_names.go           decides which files a run may replace; runs_place.go numbers its names
 //	singles        singles.go              drops the repeats among the results that are published one by one
-//	withdrawals    withdrawals.go          lists the withdrawn files, and reserves their names
+//	reservedNames  reserved.go             keeps the names of recalled files unused
 //	replacements   replacements.go         repeats a new version that a consumer may have removed unread
 //	unreadScanner  unread.go               counts the unread files
 //
@@ -95,7 +95,7 @@
 //	    previous-ledger.<hex>      the ledger of another node; see RenewLedger
 //	    ledger.db                  the record of published items (bbolt)
 //	    stage/
-//	      <id>                     content of an item from an outbox; withdrawn if its row is DELIVERED
+//	      <id>                     content of an item from an outbox
 //	      foreign.<sha-256 of key> content of an upload with another idempotency key
 //	      plain.<random>           content of an upload without an idempotency key
 //	      held.<run>.<hash>        a result that waits for the rest of its run; <hash> is of its path
@@ -103,7 +103,7 @@
 //	      probe.new                left by versions 0.3.0 to 0.7.0; see recover.go
 //	    .new.stage/                second links to the stage files, while dirs.go replaces stage/
 //	    replaced/                  second links to the updates that have just replaced a file; see replacements.go
-//	    reserved/                  the names that a worker gives to no new file; see withdrawals.go
+//	    reserved/                  the names that a worker gives to no new file; see reserved.go
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger
 //	      <random>.<name>.reason.json  why it was moved here
@@ -166,7 +166,8 @@
 //	     | length (2) idempotency key as received; empty for 'i'
 //	     | 01, only for 'f'; absent in rows of version 0.3.0 or earlier
 //	     | 02, only for an 'i' that must be published in order
-//	     | provenance, only in a PREPARED row; absent in rows of version 0.4.0 or earlier
+//	     | provenance; absent in rows of version 0.4.0 or earlier; a DELIVERED row has only its time,
+//	       and none up to version 0.12.0
 //	     | 04 and length (2) the winner, only for a superseded item; absent in rows of version 0.8.0 or earlier
 //	     | 05 and length (2) a numbered name, only for an update that has met another file
 //	     | checksum (4)
@@ -186,6 +187,7 @@
 //	outputs  job       → version        the job is published
 //	         job path  → version        lists a result
 //	results  path      → resultRecord
+//	lanes    input lane variant → laneRecord
 //	singles  hash      → singleRecord   for a week
 //
 // If differing runs of a job all count, each has a branch of its own in outputs; see runPlan.Variant.

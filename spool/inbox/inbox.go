@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -40,7 +41,10 @@ type Inbox struct {
 	syncer    syncer
 	publisher *publisher
 
-	withdrawals  withdrawals
+	reserved reservedNames
+	// recalling is locked while files are recalled, and read-locked while their states are read. It is acquired before
+	// publisher.workMu.
+	recalling    sync.RWMutex
 	runs         runStore
 	singles      singles
 	replacements replacements

@@ -171,7 +171,7 @@ func deliver(tx *bbolt.Tx, r row) error {
 			return err
 		}
 	}
-	r.provenance = Provenance{}
+	r.provenance = Provenance{At: r.provenance.At} // see Taken.Arrived
 	return tx.Bucket(bucketDelivered).Put(key, r.encode())
 }
 

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // guardedDB is a bbolt database whose transactions return an error if the file is damaged while it
@@ -20,8 +22,9 @@ import (
 //
 // A failed commit in a damaged ledger still ends the process, because bbolt then walks the pages in its own goroutine.
 type guardedDB struct {
-	bolt *bbolt.DB
-	file *os.File
+	bolt  *bbolt.DB
+	file  *os.File
+	syncs *disk.Deferral // may be nil
 	// damaged is called with a description of the damage. It returns the error for callers.
 	damaged func(what string) error
 
@@ -58,7 +61,11 @@ func (g *guardedDB) Update(fn func(*bbolt.Tx) error) error {
 		if err := fn(tx); err != nil {
 			return err
 		}
-		if err := tx.Commit(); err != nil {
+		commit := func(omitsSyncs bool) error {
+			g.bolt.NoSync = omitsSyncs // only the one writable transaction reads it
+			return tx.Commit()
+		}
+		if err := g.syncs.Write(commit); err != nil {
 			return err
 		}
 		g.committed.Store(int64(id))

@@ -204,7 +204,7 @@ func openBolt(relay disk.Dir, name string, flags int, damaged func(error)) (*led
 
 // guardedOpen is bbolt.Open that returns an error instead of panicking. See openBolt for damaged.
 func guardedOpen(relay disk.Dir, name string, flags int, o *bbolt.Options, damaged func(error)) (*guardedDB, error) {
-	g := &guardedDB{damaged: func(what string) error {
+	g := &guardedDB{syncs: disk.DeferralOf(relay), damaged: func(what string) error {
 		err := ledgerError(ErrLedgerCorrupt, relay, what)
 		damaged(err)
 		return err

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -17,11 +18,13 @@ import (
 type Taken struct {
 	Path string // the path under which the file was published
 	ID   spool.TrackingID
+	// Arrived is when the file was published. It is zero for a file that version 0.12.0 or earlier has published.
+	Arrived time.Time
 }
 
 // Journal returns the state of each taken file according to the records of the consumer. The result has
-// the order of files. It is [spool.ProcessingDone] for a file of which the consumer has no record. A final
-// state must survive a power cut.
+// the order of files. It is [spool.ProcessingDone] for a file of which the consumer has no record, with NeedsRefill
+// if the consumer records every file that it finishes. A final state must survive a power cut.
 type Journal func(inbox disk.Dir, files []Taken) ([]spool.Processing, error)
 
 // AcknowledgesProcessed reports whether senders should retain their files until they are processed.
@@ -36,19 +39,8 @@ func (in *Inbox) AcknowledgesProcessed() bool { return in.cfg.AcknowledgeProcess
 // Errors: ErrIdempotencyKey, ErrUnavailable, ErrIO and ErrClosed, and errors.ErrUnsupported without
 // [Config.AcknowledgeProcessed].
 func (in *Inbox) States(keys []string) ([]spool.Processing, error) {
-	states, err := in.exactStates(keys)
-	for i := range states {
-		if states[i].State.Withdrawn() { // the file will return
-			states[i].State = spool.ProcessingPending
-		}
-	}
-	return states, err
-}
-
-// exactStates is like States, but reports withdrawn files as such.
-func (in *Inbox) exactStates(keys []string) ([]spool.Processing, error) {
-	in.withdrawals.moving.RLock() // before the next check, because a failed change makes the inbox unavailable
-	defer in.withdrawals.moving.RUnlock()
+	in.recalling.RLock() // before the next check, because a failed recall makes the inbox unavailable
+	defer in.recalling.RUnlock()
 	if err := in.enterAvailable(); err != nil {
 		return nil, err
 	}
@@ -79,19 +71,42 @@ func (in *Inbox) exactStates(keys []string) ([]spool.Processing, error) {
 		return nil, fmt.Errorf("%w: %w", spool.ErrIO, err)
 	}
 	var refills []itemKey
+	var removed []string
 	for j, i := range rowAt {
-		if known[j].NeedsRefill { // the state stays unknown
-			refills = append(refills, rows[j].key)
-		} else {
+		if !known[j].NeedsRefill { // otherwise the state stays unknown
 			states[i] = known[j]
+			continue
+		}
+		refills = append(refills, rows[j].key)
+		if known[j].State == spool.ProcessingDone {
+			removed = append(removed, rows[j].publishedAs)
 		}
 	}
+	in.warnOfRemoved(removed)
 	if len(refills) > 0 {
 		if err := in.publisher.forgetKeys(refills); err != nil {
 			return nil, err
 		}
 	}
 	return states, nil
+}
+
+const (
+	warningRemoved = "unfinished files were removed from the inbox, so their senders deliver them again; " +
+		"cancel unwanted jobs at their sender; if another program has replaced `each`, run `each` for this inbox with --stop"
+	// removedWarningTime is how long the warning lasts after the last such file.
+	removedWarningTime = 15 * time.Minute
+)
+
+// warnOfRemoved reports the files that have left the inbox without a record of their consumer. Another consumer would
+// otherwise get the same files for ever, without a visible cause. The runner of `work` has no successor, and itself
+// deletes the jobs that their sender has taken back.
+func (in *Inbox) warnOfRemoved(paths []string) {
+	if len(paths) == 0 || in.cfg.JournalIsProof {
+		return
+	}
+	in.health.removedAt.Store(new(in.cfg.seams.now()))
+	in.log.Warn(warningRemoved, "files", len(paths), "example", paths[0])
 }
 
 // statesOf returns the state of each published file. A final state is durable: consumers seldom sync the
@@ -101,15 +116,11 @@ func (in *Inbox) statesOf(rows []row) ([]spool.Processing, error) {
 	var taken []Taken
 	var takenAt []int // the index in rows of each taken file
 	for i, r := range rows {
-		if state, isWithdrawn := in.withdrawals.stateOf(r.key); isWithdrawn {
-			states[i].State = state
-			continue
-		}
 		if r.isSuperseded { // see singles.go
 			states[i].State = spool.ProcessingDone
 			continue
 		}
-		file := Taken{Path: r.publishedAs, ID: r.key.trackingID()}
+		file := Taken{Path: r.publishedAs, ID: r.key.trackingID(), Arrived: r.provenance.At}
 		unread, err := in.isUnread(file)
 		if err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
@@ -164,9 +165,13 @@ func TestJournalDecidesAboutTakenFiles(t *testing.T) {
 	mustPut(t, in, keys[0], "a", "one")
 	mustPut(t, in, keys[1], "b", "two")
 	mustPut(t, in, keys[3], "a", "three")
-	taken := []Taken{{"a", mustTrackingIDAt(t, in, "a")}, {"a~2", mustTrackingIDAt(t, in, "a~2")}}
+	taken := []Taken{{Path: "a", ID: mustTrackingIDAt(t, in, "a")}, {Path: "a~2", ID: mustTrackingIDAt(t, in, "a~2")}}
 	mustRemove(t, dir, "a", "a~2")
 	wantStates(t, in, "states", "failed: exit code 65, pending, unknown, discarded", keys...)
+	for i := range asked {
+		want(t, "the arrival is known", asked[i].Arrived.IsZero(), false)
+		asked[i].Arrived = time.Time{}
+	}
 	want(t, "taken files", asked, taken)
 	_, err := in.States(keys[:1])
 	wantErr(t, "too many states", err, spool.ErrIO)

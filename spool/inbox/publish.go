@@ -201,9 +201,7 @@ func (p *publisher) signal() { await.Signal(p.wake) }
 // pendingWrite returns the changes that the next transaction must include: S9 for earlier groups,
 // and the pending watermarks.
 func (p *publisher) pendingWrite() ledgerWrite {
-	watermarks := p.in.index.takeWatermarks()
-	p.in.withdrawals.dropPassing(watermarks)
-	return ledgerWrite{delivered: p.published, watermarks: watermarks, records: p.in.singles.changes()}
+	return ledgerWrite{delivered: p.published, watermarks: p.in.index.takeWatermarks(), records: p.in.singles.changes()}
 }
 
 // publishGroup performs S4 to S8 for a group, and S9 for the previous group. Each step finishes for

@@ -33,8 +33,8 @@ import (
 //     prepared file. The inbox is not checked, because the consumer may have removed the file. If
 //     stage/ itself was missing, the outcome is unknown and the item is accepted again.
 //  4. Sync the inbox, then mark the rows of steps 2 and 3 as DELIVERED.
-//  5. Keep the stage files that have no row as parts, remove them, or move them to dead/. A worker's stage
-//     file with a DELIVERED row is a withdrawn file.
+//  5. Keep the stage files that have no row as parts, remove them, or move them to dead/. A stage file with a
+//     DELIVERED row is published again.
 //  6. Finish the runs whose publication has begun.
 //
 // A failed rename, for example on a full disk, does not prevent the start. The row is deleted, and
@@ -100,7 +100,6 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	for _, s := range done {
 		s.row.publishedAt(in.cfg.seams.now())
 		in.counts.addPublished(s.row)
-		in.withdrawals.delete(s.row.key)
 		published[s.row.key] = s.row
 	}
 	w.delivered, err = in.reportRecovered(slices.Collect(maps.Values(published)))
@@ -121,8 +120,10 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 		if err != nil {
 			return nil, err
 		}
-		if state == rowDelivered && s.row.key.kind == keyItem { // the file must not look processed
-			in.withdrawals.put(s.row, spool.ProcessingWithdrawnInDoubt, in.cfg.seams.now())
+		if state == rowDelivered && s.row.key.kind == keyItem && in.cfg.AcknowledgeProcessed { // it must not look processed
+			if err := in.forgetAndSetAside(s.row.key, "the file cannot return to the inbox: "+s.rejection.Error()); err != nil {
+				return nil, err
+			}
 		}
 		if state != rowNone || in.index.isInFlight(s.row.key) {
 			continue
@@ -135,7 +136,7 @@ func (in *Inbox) recover(ctx context.Context, noStage bool) (published map[itemK
 	if err := in.runs.maintain(noStage); err != nil {
 		return nil, err
 	}
-	return published, in.pruneWithdrawals()
+	return published, nil
 }
 
 // classifyStage classifies the entries of stage/. It returns the items to rename. It deletes every
@@ -190,27 +191,29 @@ func (in *Inbox) classifyStage(ctx context.Context, prepared map[itemKey]row, w 
 			return in.parts.keepOrRemove(k)
 		case st.Size != r.size || !in.matchesDigest(r):
 			return in.dropDamaged(k)
-		case in.cfg.Worker && k.kind == keyItem: // the sender may have given the file to another worker
-			in.withdrawals.put(r, spool.ProcessingWithdrawnInDoubt, in.cfg.seams.now())
-			return nil
 		}
-		in.log.Error("the disk lost the directory entry of a published file, or its sender had withdrawn it; publishing the file again", "item", k.String())
+		in.log.Warn("publishing a file again, because its recall was interrupted or the disk has lost its directory entry", "item", k.String())
 		staged = append(staged, &staging{row: r})
 		return nil
 	})
 	return staged, err
 }
 
-// dropDamaged handles a stage file that differs from its DELIVERED row. It may be a withdrawn file, which the row alone
+// dropDamaged handles a stage file that differs from its DELIVERED row. It may be a recalled file, which the row alone
 // would report as processed. Without the row, its sender delivers it again.
 func (in *Inbox) dropDamaged(k itemKey) error {
 	if !in.cfg.AcknowledgeProcessed || k.kind != keyItem {
 		return in.parts.keepOrRemove(k)
 	}
+	return in.forgetAndSetAside(k, "the file is unreadable or differs from its checksum")
+}
+
+// forgetAndSetAside deletes the DELIVERED row of a stage file, and moves the file to dead/.
+func (in *Inbox) forgetAndSetAside(k itemKey, reason string) error {
 	if err := in.publisher.write(ledgerWrite{forget: []itemKey{k}}); err != nil {
 		return err
 	}
-	return in.setAside(in.dirs.stage, k.stageName(), "the file is unreadable or differs from its checksum")
+	return in.setAside(in.dirs.stage, k.stageName(), reason)
 }
 
 // matchesDigest reports whether the stage file of a row matches the row's digest.

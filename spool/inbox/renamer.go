@@ -83,10 +83,10 @@ func (n *renamer) assignName(s *staging) error {
 // assignFreeName is assignName for an item that replaces nothing.
 func (n *renamer) assignFreeName(r *row) error {
 	wanted := r.path()
-	n.in.withdrawals.releaseName(wanted, r.key) // a withdrawn file may arrive again
-	isReserved := n.in.withdrawals.isReserved(wanted)
+	n.in.reserved.releaseFor(wanted, r.digest)
+	isReserved := n.in.reserved.has(wanted)
 	if isReserved && n.in.cfg.OnConflict == ConflictReject { // the sender waits for the name
-		return fmt.Errorf("%q is the name of a withdrawn file: %w", wanted, spool.ErrInUse)
+		return fmt.Errorf("%q is the name of a recalled file: %w", wanted, spool.ErrInUse)
 	}
 	if !n.checkFirst && !isReserved {
 		r.publishedAs = wanted
@@ -222,7 +222,7 @@ func (n *renamer) freeNumber(name string) (int, error) {
 
 // isTaken reports whether a name was chosen, is reserved or is in the inbox.
 func (n *renamer) isTaken(name string) (bool, error) {
-	if n.chosen[name] || n.in.withdrawals.isReserved(name) {
+	if n.chosen[name] || n.in.reserved.has(name) {
 		return true, nil
 	}
 	_, err := n.in.dirs.root.Stat(name)

@@ -176,7 +176,7 @@ type row struct {
 	ownerUnknown bool
 	// inOrder is set for an item from an outbox whose arrival had InOrder set.
 	inOrder    bool
-	provenance Provenance // zero in a DELIVERED row
+	provenance Provenance // a DELIVERED row has only At
 	supersession
 	beside string // as in spool.Receipt
 }

@@ -72,10 +72,15 @@ func (rs *runStore) planOf(run spool.Run) runPlan {
 	if cfg.Results || run.IsAnonymous {
 		run.Spread = spool.SpreadOne
 	}
+	if run.Spread == spool.SpreadOne { // only one run counts, so a retry in any lane replaces it
+		run.Version.Resend = max(run.Version.Resend, run.Lane.Retry)
+		run.Lane = spool.Lane{}
+	}
 	if !cfg.replacesResults() { // each version counts as a moved file of its own
 		run.Input = spool.InputID(spool.NewFileID([]byte(string(run.Input) + run.Version.String())))
 		run.Root = run.Input
 		run.IsCopied = false
+		run.Lane = spool.Lane{}
 	}
 	return runPlan{Run: run}
 }
@@ -107,7 +112,7 @@ type verdict uint8
 const (
 	runWanted     verdict = iota
 	runRepeated           // another run of the job, or this run, is published
-	runSuperseded         // the inbox has begun to publish a newer version of the input
+	runSuperseded         // see inputRecord.supersedes
 )
 
 // verdictOf compares a run with the records of its input.
@@ -116,7 +121,7 @@ func (rs *runStore) verdictOf(p runPlan) (verdict, error) {
 	if err != nil || !isKnown {
 		return runWanted, err
 	}
-	if input.Version.Compare(p.Run.Version) > 0 {
+	if input.supersedes(p.Run) {
 		return runSuperseded, nil
 	}
 	for _, key := range p.repeatKeys() {

@@ -257,6 +257,10 @@ func (b *runBatch) removeStale(c *nameClaims) error {
 	prefix := c.jobKey()
 	if input.HasStale {
 		prefix = string(c.Run.Owner())
+		isCurrent := func(made laneRecord) bool { return made.Version.Compare(c.Run.Version) >= 0 }
+		if err := b.forgetLanes(prefix, isCurrent); err != nil {
+			return err
+		}
 	}
 	unrecorded := map[string]bool{} // the run has published them, but the changes are not flushed
 	for _, r := range b.published {
@@ -328,6 +332,16 @@ func (rs *runStore) eachObsolete(p runPlan, prefix string, visit func(outputKey,
 		}
 		return visit(outputKey, name, result)
 	})
+}
+
+// removeListed is removeUnchanged for the result that an entry of the bucket outputs lists, if it lists one.
+func (b *runBatch) removeListed(c *nameClaims, outputKey string) error {
+	name := outputKey[jobKeyBytes:]
+	result, exists, err := getRecord[resultRecord](b.runs.ledger(), bucketResults, name)
+	if !exists || result.outputKey(name) != outputKey {
+		return err
+	}
+	return b.removeUnchanged(c, name, result)
 }
 
 // removeUnchanged removes a result unless its content has changed, and then the directories that it leaves empty.

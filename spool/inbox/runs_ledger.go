@@ -95,8 +95,19 @@ type inputRecord struct {
 	Source   spool.NameSum  `json:"source,omitempty"`
 	Deleted  spool.PathSums `json:"deleted,omitempty"`
 	Place    placement      `json:"place,omitzero"`
+	// Lanes has the latest retry of Version in each lane; see runs_lanes.go.
+	Lanes map[spool.NameSum]uint64 `json:"lanes,omitempty"`
+	// SucceededAt is the seq of the file that has taken the place of this deleted original, or 0.
+	SucceededAt uint64 `json:"succeeded,omitempty"`
 	// HasStale is set until the results of earlier versions are removed, also for the other jobs of a chain.
 	HasStale bool `json:"stale,omitempty"`
+}
+
+// supersedes reports whether the inbox has begun to publish a newer version, a retry or a successor of a run's input.
+func (r inputRecord) supersedes(run spool.Run) bool {
+	isSucceeded := run.Version.Position.Seq < r.SucceededAt
+	isRetried := run.Lane.Retry < r.retryIn(run.Lane.Inbox, run.Version)
+	return isSucceeded || isRetried || r.Version.Compare(run.Version) > 0
 }
 
 // describeBeside names the input in a message about a run, and adds what distinguishes the two.
@@ -279,7 +290,7 @@ func eachRecord[T any](l *ledger, bucket []byte, prefix string, visit func(key s
 // importResults imports the records of published results from the ledger of a former directory. The operator may have
 // moved the files too. A record that this ledger has stays, so the import may be repeated.
 func (l *ledger) importResults(from *ledger) error {
-	for _, bucket := range [][]byte{bucketResults, bucketOutputs, bucketInputs} {
+	for _, bucket := range [][]byte{bucketResults, bucketOutputs, bucketLanes, bucketInputs} {
 		err := from.eachChunk(bucket, "", func(chunk []rawRecord) error {
 			return l.db.Update(func(tx *bbolt.Tx) error { return addMissing(tx, bucket, chunk) })
 		})

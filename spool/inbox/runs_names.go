@@ -28,7 +28,8 @@ var (
 type nameClaims struct {
 	runs *runStore
 	runPlan
-	isPublishing bool // the run has passed R3
+	isPublishing bool   // the run has passed R3
+	succeededAt  uint64 // the seq of a successor that has a name of the run, or 0
 	digests      map[string]comparison
 }
 
@@ -187,6 +188,9 @@ func (c *nameClaims) checkFile(name string, st disk.Stat, content *spool.Digest)
 	}
 	switch existing.relationTo(c.runPlan, other) {
 	case resultNewer:
+		if other.isOtherFormatOf(c.Run) {
+			c.succeededAt = existing.Version.LatestSeq()
+		}
 		return errSuperseded
 	case resultVariant:
 		return fmt.Errorf("%w: %w", takenError(c.Run, name, "it is in use", remedyMove), errVariant)
@@ -194,7 +198,7 @@ func (c *nameClaims) checkFile(name string, st disk.Stat, content *spool.Digest)
 		if existing.Run == c.Run.ID && content == nil {
 			return spool.ErrResultName
 		}
-		if other.isPredecessorOf(c.Run) && !slices.Contains(c.Predecessors, existing.Input) {
+		if other.isOtherFormatOf(c.Run) && !slices.Contains(c.Predecessors, existing.Input) {
 			c.Predecessors = append(c.Predecessors, existing.Input)
 		}
 		return c.checkUnchanged(name, st, existing, content)
@@ -334,7 +338,7 @@ const (
 	remedyReplace    = "move that file out of the inbox, or give the inbox the option replace to overwrite such files, then retry the job"
 	remedyOtherInput = "to keep both, make the command choose different names and retry the job; " +
 		"if this input is unwanted, name it in the option exclude and remove the failed job; " +
-		"if the other is, delete it and retry, or else exclude it, delete its results and retry"
+		"if the other is, delete it and retry; if it is deleted already, or you exclude it, delete its results and retry"
 )
 
 func takenError(run spool.Run, name, cause, remedy string) error {

@@ -120,9 +120,9 @@ func (r resultRecord) hasInputOf(run spool.Run, input inputRecord) bool {
 	return r.Input == spool.OwnerOf(run.Root, input.Pool)
 }
 
-// isPredecessorOf reports whether a run that may take a name from this input has taken the input's place, as film.mkv
-// follows film.avi. The results of any other deleted file may be all that is left of it.
-func (r inputRecord) isPredecessorOf(run spool.Run) bool {
+// isOtherFormatOf reports whether this input and a run's input can take each other's place, as film.mkv follows a
+// deleted film.avi. The results of any other deleted file may be all that is left of it.
+func (r inputRecord) isOtherFormatOf(run spool.Run) bool {
 	stem := func(name string) string { return strings.TrimSuffix(name, path.Ext(name)) }
 	isOtherFormat := r.First.Path != run.First.Path && stem(r.First.Path) == stem(run.First.Path)
 	hasSamePools := r.Pool == run.Pool && (r.Entry == "" || r.Entry == run.EntryPool())

@@ -221,15 +221,21 @@ func (b *runBatch) verify(last *staging) error {
 	}
 	if c.Run.Spread != spool.SpreadOne {
 		c.Variant = c.Run.Branch.Sub("content " + content.String())
+		if err := b.endFailedRun(c); err != nil {
+			return err
+		}
 		if v, err := b.runs.verdictOf(c.runPlan); err != nil || v != runWanted {
 			return cmp.Or(err, b.dropRun(last, v))
 		}
 	}
 	err = c.place(last.row)
-	if errors.Is(err, errSuperseded) {
-		return b.dropRun(last, runSuperseded)
+	if !errors.Is(err, errSuperseded) {
+		return err
 	}
-	return err
+	if err := b.giveWayToSuccessor(c); err != nil {
+		return err
+	}
+	return b.dropRun(last, runSuperseded)
 }
 
 // sumResults checks that all results of a run are in stage/. It returns a hash of their names and contents.
@@ -260,7 +266,12 @@ func (b *runBatch) dropRun(last *staging, v verdict) error {
 	if v == runWanted {
 		return nil
 	}
-	if p := last.claims.runPlan; p.Run.Results > 1 || v == runSuperseded {
+	p := last.claims.runPlan
+	sharesVariant := v == runRepeated && p.Run.Lane.Inbox != ""
+	if sharesVariant {
+		b.recordLane(p)
+	}
+	if p.Run.Results > 1 || v == runSuperseded || sharesVariant {
 		b.changes = append(b.changes, func(tx *bbolt.Tx) error {
 			return errors.Join(b.runs.recordInput(tx, p), writeRecord(tx, bucketOutputs, p.repeatKeys()[0], p.Run.Version))
 		})
@@ -294,6 +305,12 @@ func (b *runBatch) begin(last *staging) error {
 	}
 	c.isPublishing = true
 	p := c.runPlan
+	if p.Run.Lane.Inbox != "" {
+		b.recordLane(p)
+	}
+	for _, owner := range p.Predecessors {
+		b.changes = append(b.changes, b.runs.markSucceeded(owner, p.Run.Version.LatestSeq()))
+	}
 	b.changes = append(b.changes, func(tx *bbolt.Tx) error {
 		err := updateRecord(tx, bucketRuns, string(p.key()), func(r *runRecord) {
 			r.runPlan = p
@@ -313,17 +330,19 @@ func (rs *runStore) recordInput(tx *bbolt.Tx, p runPlan) error {
 	run := p.Run
 	return updateRecord(tx, bucketInputs, string(run.Owner()), func(r *inputRecord) {
 		*r = inputRecord{
-			Version:  run.Version,
-			First:    run.First,
-			Pool:     run.Pool,
-			Root:     run.Root,
-			Entry:    run.EntryPool(),
-			IsCopied: run.IsCopied,
-			Source:   run.Source,
-			Deleted:  run.Deleted,
-			Place:    cmp.Or(p.Place, r.Place),
-			At:       rs.in.cfg.seams.now(),
-			HasStale: r.HasStale || r.Version.Compare(run.Version) != 0,
+			Version:     run.Version,
+			First:       run.First,
+			Pool:        run.Pool,
+			Root:        run.Root,
+			Entry:       run.EntryPool(),
+			IsCopied:    run.IsCopied,
+			Source:      run.Source,
+			Deleted:     run.Deleted,
+			Place:       cmp.Or(p.Place, r.Place),
+			At:          rs.in.cfg.seams.now(),
+			Lanes:       r.lanesWith(run),
+			SucceededAt: r.SucceededAt,
+			HasStale:    r.HasStale || r.Version.Compare(run.Version) != 0,
 		}
 	})
 }

@@ -131,7 +131,7 @@ func wantTree(t testing.TB, dir, wanted string) {
 
 func countRecords(t testing.TB, in *Inbox) (n int) {
 	t.Helper()
-	for _, bucket := range [][]byte{bucketRuns, bucketHeld, bucketInputs, bucketOutputs, bucketResults} {
+	for _, bucket := range [][]byte{bucketRuns, bucketHeld, bucketLanes, bucketInputs, bucketOutputs, bucketResults} {
 		err := in.ledger.Load().eachChunk(bucket, "", func(chunk []rawRecord) error { n += len(chunk); return nil })
 		wantErr(t, "records", err, nil)
 	}

@@ -314,5 +314,8 @@ func (b *runBatch) forgetIfTaken(input string) error {
 	if err != nil {
 		return err
 	}
+	if err := b.forgetLanes(input, func(laneRecord) bool { return false }); err != nil {
+		return err
+	}
 	return b.change(func(tx *bbolt.Tx) error { return deleteRecord(tx, bucketInputs, input) })
 }

@@ -70,7 +70,7 @@ type counts struct {
 
 	firstBeside atomic.Pointer[[2]string] // the two paths of the first update that has met another file
 
-	withdrawn atomic.Int64 // files that senders have withdrawn, and that have not returned
+	withdrawn atomic.Int64 // unread files that senders have recalled
 	obsoleted atomic.Int64 // results that the inbox itself has removed
 	receiving atomic.Int64 // uploads in flight
 }
@@ -181,6 +181,9 @@ func (in *Inbox) Warnings() (warnings []string) {
 	if in.health.fellBack.Load() {
 		warnings = append(warnings, warningLedgerFellBack)
 	}
+	if at := in.health.removedAt.Load(); at != nil && in.cfg.seams.now().Sub(*at) < removedWarningTime {
+		warnings = append(warnings, warningRemoved)
+	}
 	if in.health.notInherited != "" {
 		warnings = append(warnings, in.health.notInherited)
 	}
@@ -209,7 +212,7 @@ func (in *Inbox) checkDisk() {
 	denied := cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
 	in.health.access.Store(&denied)
 	in.obstacles.recheck()
-	in.restoreOverdue()
+	in.expireReservations()
 	if in.counts.diskStatus.Load().full != "" { // the senders may have stopped offering files
 		in.runs.evict()
 	}
@@ -252,6 +255,7 @@ type health struct {
 	shortages uploadFailures // of uploads that would use the reserve
 	fellBack  atomic.Bool
 	inUse     filesInUse
+	removedAt atomic.Pointer[time.Time] // see warnOfRemoved
 
 	notInherited string // the warning of inherit, if any; constant after Open
 }

@@ -32,6 +32,9 @@ type Config struct {
 	IsCopied bool
 	// Observer may be nil. Otherwise Open reads all queues, to report the files of earlier runs to it.
 	Observer Observer
+	// BeforeDiscard, if not nil, precedes the removal of a linked [Result] that is dropped or has Item.IsDiscarded. Its
+	// runner would otherwise take it for delivered. After an error, the file stays.
+	BeforeDiscard func(Result) error
 	// Logger receives log records. If it is nil, they are discarded.
 	Logger *slog.Logger
 

@@ -26,7 +26,7 @@
 //	    run-inboxes/                      the inbox that gets the results of a run; see runinboxes.go
 //	    successors/                       the claims that make other files outdated; see successors.go
 //	    retained/<queue>                  an upper bound of the ids of retained files; see retainedbound.go
-//	    moved/<queue>                     the same for the files that may have moved between workers
+//	    moved/<queue>                     the same for the files that version 0.12.0 may have moved between workers
 //	    links/                            the witness; see relink.go
 //	    dead/<queue>/<id>.<name>          a dead letter: a file or a queue link
 //	    dead/<queue>/<id>-why.<name>      the reason, as JSON

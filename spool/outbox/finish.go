@@ -50,6 +50,9 @@ func (q *Queue) remove(ctx context.Context, items []Item, delivered bool) ([]err
 			return errs, fmt.Errorf("record the dropped files: %w", err)
 		}
 	}
+	if err := q.reportDiscardedResults(items, delivered); err != nil {
+		return errs, err
+	}
 	if err := o.conflicts.Sync(); err != nil && delivered { // a file that has left without a loss counts as delivered
 		return errs, fmt.Errorf("record the files that an inbox has not stored: %w", err)
 	}

@@ -39,6 +39,8 @@ type Item struct {
 	// Released reports that the file had a receipt, which its owner has forgotten; see [Queue.Release]. It
 	// follows the file to another queue, and is lost at a restart.
 	Released bool
+	// IsDiscarded is set by the owner before Finish if the file's consumer has not processed it; see Config.BeforeDiscard.
+	IsDiscarded bool
 	// Note is for use by the item's owner. It follows the file to another queue. It is lost at a
 	// restart and when the item is evicted from memory.
 	Note any

@@ -126,20 +126,7 @@ func (q *Queue) RetainedEarlier(it Item) bool {
 // HasRetainedEarlier reports whether an earlier run has retained files in this queue. It never waits for the disk.
 func (q *Queue) HasRetainedEarlier() bool { return q.bound.earlier > 0 }
 
-// RecordMoved is like RecordRetained for retained files that are about to move to another worker.
-func (q *Queue) RecordMoved(items []Item) {
-	if q.o.calls.enter() != nil {
-		return
-	}
-	defer q.o.calls.leave()
-	var highest uint64
-	for _, it := range items {
-		highest = max(highest, it.ID.Seq)
-	}
-	q.movedBound.raiseAhead(highest)
-}
-
-// MovedEarlier reports whether an earlier run may have moved an item to another worker. It never waits for the disk.
+// MovedEarlier reports whether version 0.12.0 may have moved an item to another worker. It never waits for the disk.
 func (q *Queue) MovedEarlier(it Item) bool {
 	return it.FromEarlierRun && it.ID.Seq <= q.movedBound.earlier
 }

@@ -128,8 +128,7 @@ func jitter(d time.Duration, rng *rand.Rand) time.Duration {
 	return d - time.Duration(rng.Int64N(int64(d/4)))
 }
 
-// Polling holds the intervals at which a sender asks a worker for its load. They have no jitter, because the sender
-// gives the worker files for a fixed number of polls.
+// Polling holds the intervals at which a sender asks a worker that does not respond.
 type Polling struct {
 	First time.Duration // the interval after a change
 	Busy  time.Duration // the longest interval while there is unfinished work

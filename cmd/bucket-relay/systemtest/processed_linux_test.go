@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 	"github.com/bucket-relay/bucket-relay/node/nodetest/tier"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/connector/each"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote/remotetest"
 )
 
@@ -394,6 +395,9 @@ func TestFilesAreProtectedUntilThePartnerHasThem(t *testing.T) {
 		return len(listFiles(t, filepath.Join(end.in.dir, ".relay", "each", "later"))) > 0, end.each.tail()
 	})
 	end.stopConsumer()
+	if _, err := each.Retire(end.in.dir); err != nil {
+		t.Fatal(err)
+	}
 	// The test takes one more file itself. When the origin deletes that file, it has asked about the others too.
 	origin.awaitReceipts(c.produce(1))
 	if err := os.Remove(filepath.Join(end.in.dir, chainFileName(len(files)))); err != nil {
@@ -474,7 +478,7 @@ func TestReplacedDeviceIsRefilledWithoutACommand(t *testing.T) {
 	device.run("bucket-relay join invitation --start")
 	awaitFiles(t, unread, inboxOf(device))
 	checkFiles(t, unread, inboxOf(device))
-	hub.await("bucket-relay spools", fmt.Sprintf("… %d delivered and not processed …", len(unread)))
+	hub.await("bucket-relay spools", fmt.Sprintf("… %d retained: …", len(unread)))
 	device.run("rm /srv/relay/in/prices/*")
 	out.awaitEmpty(waitLimit)
 }

@@ -17,7 +17,10 @@ import (
 
 // intendedRemovals lists the names that this version removes on purpose, as the tests below word them. Each needs an
 // upgrade step. Empty the list after a release. The tests see no hidden command or flag, so those need no entry.
-var intendedRemovals = []string{}
+var intendedRemovals = []string{
+	// The schema Retained has these fields now.
+	"the field SiteRetained.failed", "the field SiteRetained.files", "the field SiteRetained.oldest_s",
+}
 
 // reportLost fails the test unless the removal of a name is intended.
 func reportLost(t *testing.T, name string) {

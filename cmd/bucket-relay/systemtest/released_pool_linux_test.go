@@ -16,7 +16,8 @@ import (
 
 // The tests in this file combine the current version with the previous release in a pool.
 
-// The donor hangs in the first job, so all others move to the taker. The first job follows when the donor is lost.
+// The donor hangs in the first job, so all others move to the taker. The first job follows when the donor is lost. A
+// current donor keeps all jobs of a released sender until then.
 func TestReleasedPoolMovesFilesBetweenVersions(t *testing.T) {
 	tier.Full(t)
 	tier.Gate(t)
@@ -46,6 +47,9 @@ func TestReleasedPoolMovesFilesBetweenVersions(t *testing.T) {
 func checkMixedPool(t *testing.T, withVersion func(*machine) *machine) {
 	c, origin := newPoolChain(t, "never")
 	donor := withVersion(c.addToPool("donor", asWorker))
+	if donor.bin == "" { // a released worker has no limit by default
+		donor.in.options = append(donor.in.options, "max_unfinished: 100")
+	}
 	c.bootNodes(donor, withVersion(origin))
 	donor.startHangingConsumer(0)
 	hanging := c.produce(1)
@@ -57,8 +61,13 @@ func checkMixedPool(t *testing.T, withVersion func(*machine) *machine) {
 	taker := withVersion(c.addToPool("taker", asWorker))
 	c.boot(taker)
 	c.bootNodes(origin)
-	taker.awaitRuns(waiting)
-	origin.out.awaitClaimed(len(hanging))
+	if origin.bin == "" {
+		taker.awaitRuns(waiting)
+		origin.out.awaitClaimed(len(hanging))
+	} else {
+		taker.awaitRuns(c.produce(1))
+		origin.out.awaitClaimed(len(hanging) + len(waiting))
+	}
 	donor.in.checkStage()
 	for _, run := range c.runs() {
 		if run.flagged {
@@ -72,7 +81,9 @@ func checkMixedPool(t *testing.T, withVersion func(*machine) *machine) {
 	c.bootNodes(origin)
 	taker.awaitRuns(hanging)
 	c.check()
-	c.checkNoRepeat(waiting)
+	if origin.bin == "" {
+		c.checkNoRepeat(waiting)
+	}
 }
 
 // The record of a first id depends on the file's inode, so an archive cannot hold it.
@@ -88,7 +99,7 @@ func TestReleasedQueueMoveKeepsTheFileID(t *testing.T) {
 	origin.stop()
 	second := c.addToPool("second", asWorker)
 	c.bootNodes(origin)
-	origin.awaitMatch("spools", "1 delivered and not processed")
+	origin.awaitMatch("spools", "1 (delivered and not processed|retained)")
 	origin.pauseOutbox()
 	origin.command("queue", "move", "work@first", "--to", "second")
 	origin.stop()
@@ -123,6 +134,7 @@ func TestReleasedInboxSharesAClusterWithAWorker(t *testing.T) {
 			t.Parallel()
 			c, origin := newPoolChain(t, "1s")
 			worker, released := c.addToPool("worker", asWorker), c.addToPool("released", acknowledgeProcessed)
+			worker.in.options = append(worker.in.options, "max_unfinished: 100")
 			released.bin = previousBinary(t)
 			released.eachBin = released.bin
 			c.bootNodes(worker, released, origin)

@@ -88,7 +88,7 @@ func makeReleasedChain(w *world) {
 	names := []string{"processed", "passed", "dead", "changed", "later", "running", "unread"}
 	for i, name := range names { // one at a time, so that each runs them in this order
 		w.store(c.origin.outboxes[0], name)
-		c.origin.awaitMatch("spools", fmt.Sprint(i+1, " delivered and not processed"))
+		c.origin.awaitMatch("spools", fmt.Sprint(i+1, " (delivered and not processed|retained)"))
 	}
 	c.origin.stop()
 	each := c.startEach(bin, releasedCommand)
@@ -145,7 +145,7 @@ func TestReleasedChainIsContinued(t *testing.T) {
 		startAll(c.middle, c.origin)
 		c.startEach(relayBinary(t), `echo "$RELAY_NAME:$RELAY_ATTEMPT" >>"$1"; cat "$2"`)
 		c.awaitRuns("changed:2", "later:1", "running:2", "unread:1") // the origin refills the changed file
-		c.origin.awaitMatch("spools", `6 delivered and not processed.* 1 failed`)
+		c.origin.awaitMatch("spools", `6 retained.* 1 failed`)
 		retained.awaitClaimed(6)
 
 		c.end.startReady()

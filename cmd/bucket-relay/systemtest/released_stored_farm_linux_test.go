@@ -116,7 +116,7 @@ func makeReleasedFarm(w *world) {
 	f.submit("running")
 	worker.awaitOutput("begun")
 	f.submit("unread")
-	f.hub.awaitMatch("spools", `6 delivered and not processed.* 2 failed`)
+	f.hub.awaitMatch("spools", `6 (delivered and not processed|retained).* 2 failed`)
 	f.hub.awaitSite(f.workerName(), "a worker", hasWork)
 	served := filepath.Join(f.workerDirs()[0], "jobs", ".relay", "each", "served")
 	nodetest.Within(w.t, waitLimit, "the streak of failures", func() (bool, string) {

@@ -76,6 +76,20 @@ func BenchmarkRegistration(b *testing.B) {
 	}
 }
 
+// BenchmarkJobsOfAFleet measures `jobs --all` with a job at every site. The sites reject the query at once. A site that
+// hangs would add the timeout of the command.
+func BenchmarkJobsOfAFleet(b *testing.B) {
+	f := startFleet(b, 1000)
+	f.hub.mustChange("clusters", "set", "centre", "--mode", "one")
+	f.hub.mustChange("invite", "farm", "--work", "centre")
+	for b.Loop() {
+		out, _ := f.hub.mustChange("jobs", "--all")
+		if !strings.Contains(out, " 1000 ") {
+			b.Fatalf("the list lacks jobs:\n%s", out)
+		}
+	}
+}
+
 // TestSimulatedSitesReturnAfterARestart keeps the benchmark working.
 func TestSimulatedSitesReturnAfterARestart(t *testing.T) {
 	tier.Full(t)
@@ -234,6 +248,7 @@ func (name healthySite) Sampled() (httpapi.SiteReport, <-chan struct{}) {
 	return httpapi.SiteReport{
 		Name: string(name), Version: "simulated", SiteState: ok, Sends: []httpapi.SiteQueue{{Cluster: "centre"}},
 		Spools: []httpapi.SiteSpool{{Name: "out", Kind: httpapi.KindOutbox, SiteState: ok}, {Name: "in", Kind: httpapi.KindInbox, SiteState: ok}},
+		Jobs:   httpapi.SiteStagesOf([]httpapi.Stage{{Cluster: "centre", Unfinished: 1}}),
 	}, nil
 }
 

@@ -88,7 +88,7 @@ func TestServiceFromJoinToRemoval(t *testing.T) {
 
 	// An outbox archives its files until it is told otherwise.
 	moved := pc.DriveC("Moved")
-	run(`add --send up=C:\Moved`, "by default for a week", "The node was reloaded")
+	run(`add --send up=C:\Moved`, "for 7d", "The node was reloaded")
 	put(t, moved, "kept.csv", "1")
 	archives := filepath.Join(state, "data", "archives")
 	await(t, "the archived file", func() (bool, string) {

@@ -11,13 +11,11 @@ import (
 func TestExpectationMetrics(t *testing.T) {
 	t.Parallel()
 	m := newMetrics()
-	m.Status = func() httpapi.Status {
-		return httpapi.Status{Expectations: []httpapi.Expectation{
-			{Name: "new", State: httpapi.ExpectPending},
-			{Name: "sales", State: httpapi.ExpectMissing, Senders: 5, Missing: []string{"shop-2"}},
-			{Name: "stock", State: httpapi.ExpectUnknown, Senders: 1, Unknown: []string{"*"}},
-		}}
-	}
+	m.report.Status = httpapi.Status{Expectations: []httpapi.Expectation{
+		{Name: "new", State: httpapi.ExpectPending},
+		{Name: "sales", State: httpapi.ExpectMissing, Senders: 5, Missing: []string{"shop-2"}},
+		{Name: "stock", State: httpapi.ExpectUnknown, Senders: 1, Unknown: []string{"*"}},
+	}}
 	want := []string{
 		`relay_expect_missing_senders{expect="sales"} 1`, `relay_expect_missing_senders{expect="stock"} 0`,
 		`relay_expect_overdue{expect="sales",sender="shop-2"} 1`,

@@ -23,13 +23,10 @@ import (
 // of a queue is "<outbox>/<queue>". The spools keep the counters, which start at 0 with the
 // process.
 type Collector struct {
-	// All functions but Polls, Problems and AllowsSilence are required. They must be safe for concurrent use, and must
-	// not wait for a disk or a peer.
+	// All functions but Polls and AllowsSilence are required. They must be safe for concurrent use, and must not wait for a
+	// disk or a peer.
 
-	Status   func() httpapi.Status
-	Problems func() httpapi.ProblemList
-	Spools   func() httpapi.Spools
-	Queues   func() httpapi.QueueList
+	Report func() httpapi.Report
 	// Network reports false if no numbers are available: in a static network, while the node starts or
 	// stops, and at a client node whose server does not provide them.
 	Network func() (httpapi.NetworkNumbers, bool)
@@ -58,19 +55,16 @@ func (m *Collector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements [prometheus.Collector]. It is safe for concurrent use.
 func (m *Collector) Collect(ch chan<- prometheus.Metric) {
 	s := scrape{ch: ch, seen: map[series]bool{}, allowsSilence: m.AllowsSilence}
-	status := m.Status()
-	s.status(status)
+	report := m.Report()
+	s.status(report.Status)
 	s.network(m.Network())
-	s.queues(m.Queues())
-	if m.Problems != nil {
-		s.problems(m.Problems().Problems)
-	}
+	s.queues(report.Queues)
+	s.problems(report.Problems)
 	if m.Polls != nil {
 		s.emit(metricPolls, float64(m.Polls()))
 	}
-	spools := m.Spools().Spools
-	s.availableJobs(status.Name, spools)
-	for _, sp := range spools {
+	s.availableJobs(report.Status.Name, report.Spools)
+	for _, sp := range report.Spools {
 		s.condition(string(sp.Kind), sp.Name, sp.Condition())
 		s.disk(string(sp.Kind), sp.Name, sp.Disk)
 		s.emit(metricNotes, float64(len(sp.Notes)), string(sp.Kind), sp.Name)
@@ -245,8 +239,8 @@ func (s scrape) retained(t httpapi.Target, outbox, queue string) {
 	s.emit(metricDiscarded, float64(t.Discarded), outbox, queue)
 }
 
-func (s scrape) queues(list httpapi.QueueList) {
-	for _, q := range list.Queues {
+func (s scrape) queues(queues []httpapi.Queue) {
+	for _, q := range queues {
 		s.condition("queue", q.Spool+"/"+q.Queue, q.Condition())
 		s.emit(metricQueueFiles, float64(q.Files), q.Spool, q.Queue)
 		s.emit(metricQueueOldest, q.OldestS, q.Spool, q.Queue)

@@ -15,21 +15,27 @@ import (
 )
 
 // newMetrics returns the metrics of a static node without spools.
-func newMetrics() *Collector {
-	return &Collector{
-		Status: func() httpapi.Status { return httpapi.Status{} }, Spools: func() httpapi.Spools { return httpapi.Spools{} }, Queues: func() httpapi.QueueList { return httpapi.QueueList{} },
-		Network: func() (httpapi.NetworkNumbers, bool) { return httpapi.NetworkNumbers{}, false },
-	}
+// testCollector scrapes the report that a test has set.
+type testCollector struct {
+	Collector
+	report httpapi.Report
 }
 
-func withNumbers(n httpapi.NetworkNumbers) *Collector {
+func newMetrics() *testCollector {
+	m := &testCollector{}
+	m.Report = func() httpapi.Report { return m.report }
+	m.Network = func() (httpapi.NetworkNumbers, bool) { return httpapi.NetworkNumbers{}, false }
+	return m
+}
+
+func withNumbers(n httpapi.NetworkNumbers) *testCollector {
 	m := newMetrics()
 	m.Network = func() (httpapi.NetworkNumbers, bool) { return n, true }
 	return m
 }
 
 // mustScrape returns the lines of one scrape that start with one of the prefixes.
-func mustScrape(t *testing.T, m *Collector, prefixes ...string) (lines []string) {
+func mustScrape(t *testing.T, m *testCollector, prefixes ...string) (lines []string) {
 	t.Helper()
 	reg := prometheus.NewPedanticRegistry()
 	reg.MustRegister(m)
@@ -58,7 +64,7 @@ func TestNetworkMetrics(t *testing.T) {
 	})
 	ahead := withNumbers(httpapi.NetworkNumbers{Raft: true, Applied: 43, Committed: 41}) // the two indexes are not read atomically
 	for name, tc := range map[string]struct {
-		node *Collector
+		node *testCollector
 		want []string
 	}{
 		"leader": {leader, []string{
@@ -87,9 +93,9 @@ func TestNetworkMetrics(t *testing.T) {
 func TestSpoolMetrics(t *testing.T) {
 	t.Parallel()
 	m, status := newMetrics(), httpapi.Status{Version: "v1", Name: "n1", Ready: true, UptimeS: 1.5}
-	m.Status = func() httpapi.Status { return status }
 	status.Insecure, status.Status = true, httpapi.StatusWaiting
 	status.Loaded, status.NotReloaded = time.UnixMilli(1_700_000_000_500), "invalid configuration"
+	m.report.Status = status
 	outbox := httpapi.Spool{
 		Name: "/out\xff", Kind: httpapi.KindOutbox, Status: httpapi.StatusStuck, Queued: 3, InFlight: 1, Dead: 2, OldestS: 4.5,
 		Waiting: []httpapi.Waiting{{Reason: "no rule matches", Files: 2}, {Reason: "no cluster", Files: 3}}, Rejected: []httpapi.Waiting{{Reason: "symlink", Files: 1}},
@@ -108,7 +114,7 @@ func TestSpoolMetrics(t *testing.T) {
 	arrived := time.Unix(1_700_000_100, 0)
 	inbox.Inbox.LastFile, inbox.Inbox.Unread = &arrived, &httpapi.Unread{Files: 9, Oldest: &arrived}
 	inbox.Disk = &httpapi.Disk{FreeBytes: 500, SizeBytes: 1000, ReserveBytes: 10}
-	m.Spools = func() httpapi.Spools { return httpapi.Spools{Spools: []httpapi.Spool{outbox, outbox, inbox}} } // a duplicate must not fail the scrape
+	m.report.Spools = []httpapi.Spool{outbox, outbox, inbox} // a duplicate must not fail the scrape
 	want := []string{
 		`relay_spool_notes{kind="inbox",name="/in"} 1`,
 		`relay_spool_notes{kind="outbox",name="/out�"} 0`,
@@ -167,11 +173,9 @@ var ignoreOrder = cmp.Transformer("set", func(in []string) map[string]bool {
 func TestQueueMetrics(t *testing.T) {
 	t.Parallel()
 	m := newMetrics()
-	m.Queues = func() httpapi.QueueList {
-		return httpapi.QueueList{Queues: []httpapi.Queue{
-			{Spool: "o1", Queue: "images@c1", Files: 3, OldestS: 4.5, Status: httpapi.StatusOK},
-			{Spool: "o1", Queue: "images@", Files: 2, OldestS: 60, Status: httpapi.StatusStuck},
-		}}
+	m.report.Queues = []httpapi.Queue{
+		{Spool: "o1", Queue: "images@c1", Files: 3, OldestS: 4.5, Status: httpapi.StatusOK},
+		{Spool: "o1", Queue: "images@", Files: 2, OldestS: 60, Status: httpapi.StatusStuck},
 	}
 	want := []string{
 		`relay_queue_files{outbox="o1",queue="images@c1"} 3`, `relay_queue_files{outbox="o1",queue="images@"} 2`,
@@ -189,14 +193,12 @@ func TestRetainedMetrics(t *testing.T) {
 	t.Parallel()
 	kept := httpapi.Retained{Files: 5, Bytes: 500, OldestS: 60, Failed: 2}
 	m := withNumbers(httpapi.NetworkNumbers{Sites: []httpapi.Site{{Name: "van", Retained: kept}, {Name: "idle"}}})
-	m.Spools = func() httpapi.Spools {
-		return httpapi.Spools{Spools: []httpapi.Spool{
-			{Name: "o", Kind: httpapi.KindOutbox, Targets: []httpapi.Target{
-				{Cluster: "c", Collector: "k", Retained: kept, Processed: 7, Discarded: 1, Unprotected: "same machine"}, {Cluster: "c", Collector: "default"},
-			}},
-			{Name: "k", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{Collector: "k", Acknowledge: "processed", Unprotected: httpapi.Unprotected{Files: 3}}},
-			{Name: "default", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{}},
-		}}
+	m.report.Spools = []httpapi.Spool{
+		{Name: "o", Kind: httpapi.KindOutbox, Targets: []httpapi.Target{
+			{Cluster: "c", Collector: "k", Retained: kept, Processed: 7, Discarded: 1, Unprotected: "same machine"}, {Cluster: "c", Collector: "default"},
+		}},
+		{Name: "k", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{Collector: "k", Acknowledge: "processed", Unprotected: httpapi.Unprotected{Files: 3}}},
+		{Name: "default", Kind: httpapi.KindInbox, Inbox: &httpapi.InboxCounts{}},
 	}
 	const queue = `{outbox="o",queue="c@k"} `
 	want := []string{
@@ -237,9 +239,7 @@ func TestAccountMetrics(t *testing.T) {
 	t.Parallel()
 	m := newMetrics()
 	a := httpapi.Account{Delivered: 1, ToGo: 2, Failed: 3, LeftOut: 4, DeliveredBytes: 5, ToGoBytes: 7, SentBytes: 6, Counting: true}
-	m.Spools = func() httpapi.Spools {
-		return httpapi.Spools{Spools: []httpapi.Spool{{Name: "o", Kind: httpapi.KindOutbox, Account: &a}, {Name: "closed", Kind: httpapi.KindOutbox}}}
-	}
+	m.report.Spools = []httpapi.Spool{{Name: "o", Kind: httpapi.KindOutbox, Account: &a}, {Name: "closed", Kind: httpapi.KindOutbox}}
 	want := []string{
 		`relay_outbox_account_entries{outbox="o",state="delivered"} 1`, `relay_outbox_account_entries{outbox="o",state="to_go"} 2`,
 		`relay_outbox_account_entries{outbox="o",state="failed"} 3`, `relay_outbox_account_entries{outbox="o",state="left_out"} 4`,
@@ -257,7 +257,7 @@ func TestMetricsOfWorkers(t *testing.T) {
 		{Name: "archive", Kind: httpapi.KindInbox},
 	}
 	m := withNumbers(httpapi.NetworkNumbers{Sites: []httpapi.Site{{Name: "van", Spools: spools}}})
-	m.Spools = func() httpapi.Spools { return httpapi.Spools{Spools: spools} }
+	m.report.Spools = spools
 	want := []string{
 		`relay_inbox_unfinished_files{collector="k",inbox="work"} 62`, `relay_inbox_unfinished_oldest_seconds{collector="k",inbox="work"} 90`,
 		`relay_inbox_unfinished_urgent{collector="k",inbox="work"} 1`,

@@ -24,7 +24,7 @@ func TestMetricsOfJobs(t *testing.T) {
 		Outbox: &httpapi.OutboxCounts{Outcomes: map[string]httpapi.Outcomes{"work": ended}},
 	}
 	m := withNumbers(httpapi.NetworkNumbers{Sites: []httpapi.Site{{Name: "van", Stages: stages}, {Name: "older"}}})
-	m.Spools = func() httpapi.Spools { return httpapi.Spools{Spools: []httpapi.Spool{out}} }
+	m.report.Spools = []httpapi.Spool{out}
 	want := []string{
 		`relay_cluster_unfinished_jobs{cluster="idle",outbox="o"} 0`,
 		`relay_cluster_unfinished_jobs{cluster="work",outbox="o"} 37`,
@@ -62,10 +62,8 @@ func TestMetricsOfAvailableJobsAndInvitations(t *testing.T) {
 		},
 		Invitations: map[string]time.Time{"work": time.Unix(5000, 0)},
 	})
-	m.Status = func() httpapi.Status { return httpapi.Status{Name: "n1"} }
-	m.Spools = func() httpapi.Spools {
-		return httpapi.Spools{Spools: []httpapi.Spool{{Name: "a", Stages: stages}, {Name: "b", Stages: stages}}}
-	}
+	m.report.Status = httpapi.Status{Name: "n1"}
+	m.report.Spools = []httpapi.Spool{{Name: "a", Stages: stages}, {Name: "b", Stages: stages}}
 	want := []string{
 		`relay_cluster_available_jobs{cluster="work",sender="n1"} 10`,
 		`relay_cluster_available_jobs{cluster="work",sender="van"} 5`,

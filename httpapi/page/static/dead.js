@@ -115,6 +115,6 @@ export class DeadLetters {
 
 // failure returns the worker of a failed file, and what its command has printed. That text is untrusted.
 function failure(d) {
-  const worker = el('p', { className: 'soft' }, `failed at ${d.collector_name || d.collector}`);
+  const worker = el('p', { className: 'soft' }, `failed at ${d.host || d.collector_name || d.collector}`);
   return [worker, d.output && el('pre', { className: 'output' }, d.output), message('soft', d.note)].filter(Boolean);
 }

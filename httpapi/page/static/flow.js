@@ -2,7 +2,7 @@
 // the same height, so the edges are drawn without measuring the page.
 
 import { el, setChildren, setText, svg, syncList } from './dom.js';
-import { count, delay, deliveries, duration, join, localize, number, rate, size, unfinished } from './format.js';
+import { count, delay, deliveries, duration, jobCounts, join, localize, number, rate, size, unfinished } from './format.js';
 
 const NOUNS = { outbox: ['outbox', 'outboxes'], inbox: ['inbox', 'inboxes'], site: ['site', 'sites'], '': ['sender', 'senders'] };
 const WORKER_NOUNS = ['worker', 'workers'];
@@ -60,7 +60,7 @@ function drawHub(box, lane, select) {
     el('small', {}, join(lane.clusters > 1 ? count(lane.clusters, 'cluster') : lane.mode ? `mode ${lane.mode}` : 'not in the table', lane.files_per_s && rate(lane.files_per_s))),
     el('small', { className: lacksInboxes ? 'alert' : '' }, lane.no_worker ? 'no worker' : reachable),
     lane.pool && el('small', { className: 'pool' }, `${number(lane.pool)} for any inbox`),
-    lane.work?.files && el('small', { className: 'pool' }, `${number(lane.work.files)} unfinished`),
+    lane.work?.files && el('small', { className: 'pool' }, jobCounts(lane.work)),
     lane.work?.delay && el('strong', { className: 'delay' }, delay(lane.work)));
 }
 
@@ -116,21 +116,27 @@ function troubleOf({ work, status, troubled, count: members }) {
   return work?.stopped && some(work.stopped, 'stopped');
 }
 
+// idleText describes workers without figures. A site omits them while its worker keeps up, even if that worker is busy.
+function idleText({ work, troubled, vanished }) {
+  if (!work.partial) return 'no jobs';
+  return troubled || vanished ? 'no current figures' : 'keeping up';
+}
+
 function drawBox(box, end, lane, select) {
   const [one, many] = end.worker_of ? WORKER_NOUNS : NOUNS[end.kind];
   const isGroup = end.count > 1;
-  const title = (end.worker_of && end.node) || end.name || count(end.count, one, many);
+  const title = end.host || (end.worker_of && end.node) || end.name || count(end.count, one, many);
   const place = isGroup ? end.name && count(end.count, one, many) : end.node && end.node !== title && (!end.collector || end.collector === end.name) ? `on ${end.node}` : one;
   const name = end.work && end.collector === end.name ? `${title} on ${end.node}` : shortPath(title); // a worker has no line for its place
   const trouble = troubleOf(end);
   const vanished = end.vanished && (isGroup ? `${number(end.vanished)} vanished` : 'vanished');
   const showsPlace = !end.work || (isGroup && end.worker_of);
   const details = join(showsPlace && place, vanished, !end.work && end.unread && `${number(end.unread)} unread`);
-  const chain = end.work ? !end.work.partial && `finishes ${rate(end.work.files_per_s)}` : end.source && `from ${end.source}`;
+  const chain = end.work ? !end.work.partial && `${rate(end.work.files_per_s)} done` : end.source && `from ${end.source}`;
   const separator = details || trouble || end.dead ? ' · ' : '';
   box.className = `box ${colour(end, end.count)}`;
   box.title = [join(title, place, vanished), end.source && `Output of ${end.source}`, end.collector && `Collector id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
-  setChildren(box, el('b', {}, name), end.work && el('small', { className: 'work' }, unfinished(end.work) || (end.work.partial ? 'no backlog reported' : 'no unfinished files')),
+  setChildren(box, el('b', {}, name), end.work && el('small', { className: 'work' }, unfinished(end.work) || idleText(end)),
     el('small', {}, details && `${details} `, trouble && el('span', { className: end.troubled ? 'alert' : 'alert waiting' }, `${trouble} `),
       end.dead && el('span', { className: 'alert stuck' }, trouble ? `${number(end.dead)} dead` : count(end.dead, 'dead letter')), !vanished && chain && separator + chain));
   if (!select) return;

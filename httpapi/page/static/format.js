@@ -34,8 +34,13 @@ export const rate = (perSecond) => `${number(Math.round(60 * perSecond))}/min`;
 // backlog describes queued files, or returns '' if there are none.
 export const backlog = (n, oldest) => (n ? `${files(n)} queued${oldest >= 1 ? `, oldest ${duration(oldest)}` : ''}` : '');
 
-// unfinished describes the files that wait for workers, or returns '' if there are none.
-export const unfinished = (work) => (work?.files ? `${number(work.files)} unfinished, oldest\u00a0${duration(work.oldest_s).replace(' ', '\u00a0')}` : '');
+// jobCounts describes the jobs of workers. A site's report does not say which of its jobs are running.
+export function jobCounts({ files: all, running, waiting }) {
+  return running + waiting === all ? `${number(running)} running, ${number(waiting)} waiting` : `${number(all)} waiting or running`;
+}
+
+// unfinished describes the jobs of workers with their age, or returns '' if there are none.
+export const unfinished = (work) => (work?.files ? `${jobCounts(work)}, oldest\u00a0${duration(work.oldest_s).replace(' ', '\u00a0')}` : '');
 
 // delay says why files wait for workers, or returns '' if the workers keep up.
 export function delay(work) {
@@ -51,11 +56,13 @@ export function workerCounts(counts) {
   return states.join() === 'ok' ? total : `${total}: ${states.map((state) => `${number(counts[state])} ${state}`).join(', ')}`;
 }
 
-// retained describes the files that are delivered and not processed, or returns '' if there are none. A table cell passes brief.
-export function retained(r, { brief = false } = {}) {
-  if (!r?.files) return '';
-  return [`${number(r.files)} ${brief ? '' : 'delivered and '}not processed`, r.oldest_s >= 1 && `oldest ${duration(r.oldest_s)}`, r.failed && `${number(r.failed)}\u00a0failed`].filter(Boolean).join(', ');
+// retainedCounts describes the files that an outbox keeps until they are processed.
+export function retainedCounts({ files: all, failed = 0, oldest_s: oldest }) {
+  return [`${number(all - failed)} waiting or running`, failed && `${number(failed)}\u00a0failed`, oldest >= 1 && `oldest ${duration(oldest)}`].filter(Boolean).join(', ');
 }
+
+// retained is retainedCounts with their sum, or '' if there are no such files.
+export const retained = (r) => (r?.files ? `${number(r.files)} retained: ${retainedCounts(r)}` : '');
 
 // deliveries describes the sum of several queues, in which a file counts once for each collector.
 export const deliveries = (n) => `${count(n, 'delivery', 'deliveries')} due`;

@@ -2,7 +2,7 @@
 
 import { call } from './api.js';
 import { el } from './dom.js';
-import { count, duration, number } from './format.js';
+import { count, duration, jobCounts, number } from './format.js';
 import { state } from './state.js';
 
 const MAX_ROWS = 5;
@@ -39,9 +39,11 @@ export class RunningJobs {
     const { list, failure } = this.nodes.get(directory.jobs_at) || {};
     if (failure) return el('p', { className: 'jobs soft' }, `Cannot list the running jobs: ${failure}`);
     const [running, unknown] = [list?.running, list?.unknown].map((all = []) => all.filter((entry) => entry.spool === directory.name));
-    if (!running.length && !unknown.length) return null;
+    const waiting = list?.waiting_in?.[directory.name] || 0;
+    if (!running.length && !unknown.length && !waiting) return null;
     const more = Math.max(0, running.length - MAX_ROWS) + Math.max(0, unknown.length - MAX_ROWS);
-    return el('ul', { className: 'jobs', 'aria-label': 'Running jobs' }, ...running.slice(0, MAX_ROWS).map(jobRow),
+    return el('ul', { className: 'jobs', 'aria-label': 'Running jobs' },
+      el('li', { className: 'soft' }, jobCounts({ files: running.length + waiting, running: running.length, waiting })), ...running.slice(0, MAX_ROWS).map(jobRow),
       ...unknown.slice(0, MAX_ROWS).map((u) => el('li', { className: 'soft' }, `${worker(u)} has ${count(u.jobs, 'job')}, and ${u.reason}`)),
       more && el('li', { className: 'soft' }, el('span', {}, `and ${number(more)} more; `, el('code', {}, 'bucket-relay jobs'), ' lists all')));
   }

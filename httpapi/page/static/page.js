@@ -6,11 +6,12 @@ import { deadList } from './dead.js';
 import { directoryList } from './directories.js';
 import { $, el, setChildren, setText, syncList } from './dom.js';
 import { drawFlow } from './flow.js';
-import { count, duration, join, number, rate, relative, setNodeTime, size, speed, timestamp } from './format.js';
+import { count, duration, join, number, rate, relative, retainedCounts, setNodeTime, size, speed, timestamp, unfinished } from './format.js';
 import { countFaults, drawProblems } from './problems.js';
 import { clusterList, nodeList } from './rows.js';
 import { storedSession } from './session.js';
 import { siteView } from './sites.js';
+import { drawStages, totalOf } from './stages.js';
 import { show, state } from './state.js';
 import { recentList } from './trace.js';
 
@@ -65,6 +66,7 @@ function draw(view) {
   if (view.site) setText($('read-only'), 'Read-only. This page shows only this site.');
   drawProblems(view);
   drawSummary(view);
+  drawStages($('stages'), view.jobs);
   drawFlow($('diagram'), view.flow, { select: show, empty: state.filter ? 'Nothing matches the filter.' : 'No clusters yet. A cluster is created when its first inbox registers.' });
   drawCharts(view);
   for (const time of document.querySelectorAll('time')) setText(time, relative(time.dateTime)); // also in lists that do not reload
@@ -98,7 +100,14 @@ const speedOf = (summary) => Math.max(summary.in_bytes_per_s, summary.out_bytes_
 // movesOnlyBytes reports whether files are on their way, and none has arrived in the last minute.
 const movesOnlyBytes = (summary) => speedOf(summary) > 0 && !summary.files_per_s;
 
-function drawSummary({ summary: f, site }) {
+// jobsTile sums up the stages. It takes the place of the other counts of the same files.
+function jobsTile(stages) {
+  const [running, waiting, failed] = ['running', 'waiting', 'failed'].map((figure) => totalOf(stages, figure));
+  return ['Jobs', 'clusters', `${number(running)} running`, `${number(waiting)} waiting, ${number(failed)} failed`, failed && 'stuck'];
+}
+
+function drawSummary({ summary: f, site, jobs }) {
+  const hasStages = jobs.stages?.length > 0;
   const disk = f.disk?.disk;
   const low = disk && (disk.free_bytes < 0.1 * disk.size_bytes || disk.free_bytes < (disk.reserve_bytes || 0));
   const leader = f.no_leader ? 'no leader' : f.leader && `leader: ${f.leader}`;
@@ -107,8 +116,9 @@ function drawSummary({ summary: f, site }) {
     movesOnlyBytes(f) ? ['Transferring', 'clusters', speed(speedOf(f)), 'files are on their way']
       : ['Delivered', 'clusters', rate(f.files_per_s), speedOf(f) ? `files, now ${speed(speedOf(f))}` : 'files in the last minute'],
     ['Queued', 'clusters', number(f.files), f.files ? join(f.at_sites && `${number(f.at_sites)} of them at sites`, `oldest ${duration(f.oldest_s)}`) : f.work?.files ? 'none in outboxes' : 'no files wait'],
-    f.work && ['Unfinished', 'clusters', number(f.work.files), f.work.files ? `oldest ${duration(f.work.oldest_s)}` : 'none reported', f.slowest?.status],
-    f.retained && ['Not processed', 'nodes', number(f.retained.files), join(`oldest ${duration(f.retained.oldest_s)}`, f.retained.failed && `${number(f.retained.failed)}\u00a0failed`)],
+    hasStages && jobsTile(jobs.stages),
+    !hasStages && f.work && ['At workers', 'clusters', number(f.work.files), unfinished(f.work) || 'none reported', f.slowest?.status],
+    !hasStages && f.retained && ['Retained', 'nodes', number(f.retained.files), retainedCounts(f.retained)],
     ['Dead letters', 'dead', number(f.dead), f.dead ? 'not delivered' : 'nothing to review', f.dead && 'stuck'],
     !site && ['Nodes up', 'nodes', `${f.up} of ${f.nodes}`, leader, (f.no_leader || f.up < f.nodes) && 'stuck'],
     f.sites && ['Sites ok', 'sites', `${number(f.sites_ok)} of ${number(f.sites)}`, f.sites_ok < f.sites ? `${count(f.sites - f.sites_ok, 'site')} with problems` : contact, f.sites_ok < f.sites && 'waiting'],

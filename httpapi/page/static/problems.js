@@ -40,9 +40,9 @@ function verdictOf(urgent, others, { slowest, files, work, retained }) {
   if (others) return ['waiting', 'Nothing is stuck', warnings];
   const fine = (detail) => ['ok', 'Everything is working', detail];
   if (files) return fine('Queued files are on their way.');
-  if (work?.files) return fine(`Workers have ${count(work.files, 'unfinished file')}.`);
+  if (work?.files) return fine(`Workers have ${count(work.files, 'job')} waiting or running.`);
   if (work?.partial && !retained) return fine('No worker reports a backlog.');
-  return fine(retained ? 'All files are delivered, and some are not processed yet.' : 'No files are waiting.');
+  return fine(retained ? 'All files are delivered, and some jobs are not done yet.' : 'No files are waiting.');
 }
 
 function makeProblem() {

@@ -73,7 +73,7 @@ function updateQueue(row, q) {
   const place = q.collector ? (q.state ? q.name === q.collector && `on ${q.node}` : 'no longer in the table') : 'for any inbox';
   const ofWorker = q.vanished ? { status: 'vanished' } : q.worker_problem;
   const shown = q.status === 'ok' ? { ...q, ...ofWorker } : q;
-  describe(row, shown, queueName(q), join(place, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), unfinished(q.work), retained(q.retained)));
+  describe(row, shown, queueName(q), join(place, q.host && `host ${q.host}`, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), unfinished(q.work), retained(q.retained)));
   row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));
 }
@@ -83,7 +83,7 @@ export function nodeList() {
     query: () => ({ list: 'nodes', filter: state.filter }),
     id: (n) => n.id,
     make: () => expandable(nodeBody),
-    update: (e, n) => e.show(n, ...cells(n, n.role === 'client' ? 'site' : n.role, n.version, join(backlog(n.files, n.oldest_s), unfinished(n.work), retained(n.retained, { brief: true })),
+    update: (e, n) => e.show(n, ...cells(n, n.role === 'client' ? 'site' : n.role, n.version, join(backlog(n.files, n.oldest_s), unfinished(n.work), retained(n.retained)),
       n.disk ? `${size(n.disk.free_bytes)} of ${size(n.disk.size_bytes)} free` : '')),
     heading: heading('Node', 'Role', 'Version', 'Backlog', 'Disk'),
   });

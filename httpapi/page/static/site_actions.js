@@ -100,6 +100,7 @@ function outboxFields(cluster, settings) {
   const text = (name, label, example) => labelled(label, Object.assign(textInput(`${name}-${cluster}`, settings[name], example), { name }));
   return el('details', { className: 'outbox', open: Object.keys(settings).length > 0 }, el('summary', {}, `Options for sending to ${cluster}`),
     text('rate', 'Rate', 'no limit, or such as 200KB/s'), text('send_window', 'Send window', 'always, or such as 22:00-06:00 Europe/Berlin'),
+    text('keep', 'Keep delivered files', 'not at all, or such as 7d'),
     checkbox('Deliver the files in order (ordered)', { name: 'ordered', defaultChecked: settings.ordered === 'true' }));
 }
 

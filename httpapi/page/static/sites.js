@@ -22,7 +22,7 @@ export const siteHeading = () => heading(...COLUMNS.slice(1).map(([title]) => ti
 export function siteCells(s) {
   const clusters = (verb, names, last) => names?.length && el('span', { className: 'line' }, el('span', { className: 'soft' }, `${verb} `), names.join(', '),
     last && el('span', { className: 'soft' }, ' · last ', when(last)));
-  const figures = join(backlog(s.files, s.oldest_s), unfinished(s.work), retained(s.retained, { brief: true }), s.dead && count(s.dead, 'dead letter'));
+  const figures = join(backlog(s.files, s.oldest_s), unfinished(s.work), retained(s.retained), s.dead && count(s.dead, 'dead letter'));
   const all = cells(s, [s.workers && el('span', { className: 'line' }, workerCounts(s.workers)), clusters('sends', outboxNames({ send: s.sends || [], send_options: s.rights?.send_options }), s.last_sent),
     clusters('collects', inboxNames({ collect: s.collects || [], options: s.rights?.options }), s.last_received),
     s.late && el('span', { className: 'line warn' }, `expected file missing: ${s.late.join(', ')}`),

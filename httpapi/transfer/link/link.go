@@ -41,13 +41,15 @@ type Link interface {
 	// itself has declined, so its receipts are now final. No other error says anything about the files.
 	Ask(ctx context.Context, cluster string, keys []string) ([]spool.Processing, error)
 
-	// Act asks a worker to apply an action to up to [MaxAsk] files. It is otherwise like Ask, and
-	// [CodeNotAcknowledged] means that the collector is no worker. After any other error, the worker may
-	// have applied the action. Only [spool.WorkerInspect] allows keys to be empty.
-	//
-	// An action for jobs has up to [spool.MaxJobs] files, and needs no worker. [CodeNotAcknowledged] then means that the
-	// collector does not offer the action.
-	Act(ctx context.Context, cluster string, action spool.WorkerAction, keys []string) (spool.WorkerReport, error)
+	// Follow asks a worker for its load, and for the states of up to [MaxAsk] files. It is otherwise like Ask, and
+	// [CodeNotAcknowledged] means that the collector is no worker. After any other error, the worker may have applied
+	// the order.
+	Follow(ctx context.Context, cluster string, f spool.Follow) (spool.WorkerReport, error)
+
+	// Act applies an action for which [spool.WorkerAction.IsForJobs] is true to up to [spool.MaxJobs] files, and describes
+	// them in the order of keys. [CodeNotAcknowledged] means that the collector does not offer the action. After any other
+	// error, the collector may have applied it.
+	Act(ctx context.Context, cluster string, action spool.WorkerAction, keys []string) ([]spool.Job, error)
 
 	// Capabilities returns what the link has learned about the collector so far. The value
 	// changes only during Send. Capabilities performs no I/O, so the caller may hold a lock.

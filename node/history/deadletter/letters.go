@@ -44,7 +44,7 @@ type Config struct {
 	// AtWorkers says that the sources have the files that have failed at their consumers. They have their own routes.
 	AtWorkers bool
 	// CountAtWorkers, if not nil, counts such files for the responses about other dead letters.
-	CountAtWorkers func() int
+	CountAtWorkers func(context.Context) int
 	History        *history.Log // records retries and removals; may be nil
 	// CollectorNames returns the current names of the collectors. It may be nil.
 	CollectorNames func() httpapi.CollectorNames
@@ -92,7 +92,7 @@ func (l *Letters) remove(ctx context.Context, f httpapi.DeadFilter) (httpapi.Dea
 func (l *Letters) change(
 	ctx context.Context, f httpapi.DeadFilter, kind history.Kind, apply func(Store, func(httpapi.DeadFile) bool) error,
 ) (httpapi.DeadChanged, error) {
-	done := httpapi.DeadChanged{AtWorkers: l.countAtWorkers()}
+	done := httpapi.DeadChanged{AtWorkers: l.countAtWorkers(ctx)}
 	stores := l.stores(f.Spool, selectorOf(f))
 	if f.Spool != "" && len(stores) == 0 {
 		return done, message.Errorf("%w: the node has no open outbox or inbox named %.100q; %s shows the names", httpapi.ErrInvalid, f.Spool, message.Run("dead ls"))
@@ -137,7 +137,7 @@ func (l *Letters) change(
 			done.Done(id)
 		}
 	}
-	errUnknownID := message.Errorf("%w: no dead letter has this id; %s lists the ids", httpapi.ErrNotFound, l.listCommand())
+	errUnknownID := message.Errorf("%w: no dead letter has this id; %s lists the ids", httpapi.ErrNotFound, message.Run("dead ls"))
 	for _, id := range f.IDs {
 		if _, known := picked[id]; !known {
 			done.Fail(id, errUnknownID)
@@ -146,18 +146,11 @@ func (l *Letters) change(
 	return done, nil
 }
 
-func (l *Letters) countAtWorkers() int {
+func (l *Letters) countAtWorkers(ctx context.Context) int {
 	if l.cfg.CountAtWorkers == nil {
 		return 0
 	}
-	return l.cfg.CountAtWorkers()
-}
-
-func (l *Letters) listCommand() message.Command {
-	if l.cfg.AtWorkers {
-		return message.Run("dead ls").With("--workers")
-	}
-	return message.Run("dead ls")
+	return l.cfg.CountAtWorkers(ctx)
 }
 
 // stores returns the selected dead letters of the named spool, or of all spools if the name is "".

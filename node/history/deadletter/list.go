@@ -27,7 +27,7 @@ func (l *Letters) list(ctx context.Context, f httpapi.DeadFilter, after string, 
 		}
 		page.after = &from
 	}
-	if f.IDs == nil && f.Before.IsZero() && cmp.Or(f.Collector, f.Cluster, f.Code, f.Name) == "" {
+	if f.IDs == nil && f.Before.IsZero() && cmp.Or(f.Collector, f.Cluster, f.Stage, f.Code, f.Name) == "" {
 		return l.listAll(ctx, f.Spool, page)
 	}
 	mayMatch := selectorOf(f)

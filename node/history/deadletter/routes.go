@@ -42,13 +42,14 @@ func (l *Letters) serveList(w http.ResponseWriter, r *admin.Request) error {
 		return httpapi.OrUnavailable(err)
 	}
 	list.Time = now
-	list.AtWorkers = l.countAtWorkers()
+	list.AtWorkers = l.countAtWorkers(r.Context())
 	if len(list.Dead) > 0 && l.cfg.CollectorNames != nil {
 		view := display.Viewer{Names: l.cfg.CollectorNames}.View()
 		names := view.Names()
 		for i := range list.Dead {
 			d := &list.Dead[i]
 			d.CollectorName = names.OfQueue(httpapi.QueueName(d.Cluster, d.Collector))
+			d.Host = names.Host(names.Node(d.Collector))
 			d.Reason = view.Stored(d.Reason)
 			d.Note = view.Stored(d.Note)
 			if d.Cluster == "" && d.Collector == "" { // in an inbox, which has the id of its collector
@@ -71,6 +72,7 @@ func listQuery(r *admin.Request) (f httpapi.DeadFilter, after string, limit int,
 		"spool":     &f.Spool,
 		"collector": &f.Collector,
 		"cluster":   &f.Cluster,
+		"stage":     &f.Stage,
 		"code":      &f.Code,
 		"name":      &f.Name,
 		"after":     &after,

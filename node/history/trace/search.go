@@ -222,8 +222,7 @@ func (s *Search) AddFailed(d httpapi.DeadFile, isTracked bool) {
 	retry, remove := deadCommands(d)
 	remedy := message.Format("%s returns it to the inbox, and %s deletes it", retry, remove)
 	if isTracked {
-		remedy = message.Format("%s; on the sender, %s lists it, and these commands do the same with --workers",
-			remedy, message.Run("dead ls").With("--workers").Mention())
+		remedy = message.Format("%s; on the sender, %s lists it, and these commands do the same", remedy, message.Run("dead ls").Mention())
 	}
 	s.addDead(d, "", remedy)
 }

@@ -154,6 +154,7 @@ func (v View) NamedSpools(spools []httpapi.Spool) {
 			t := &s.Targets[j]
 			v.nameRetained(&t.Retained)
 			t.CollectorName = cmp.Or(names.OfQueue(httpapi.QueueName(t.Cluster, t.Collector)), t.CollectorName)
+			t.Host = cmp.Or(names.Host(names.Node(t.Collector)), t.Host)
 		}
 		slices.SortStableFunc(s.Targets, func(a, b httpapi.Target) int {
 			return httpapi.CompareNames(cmp.Or(a.CollectorName, a.Collector), cmp.Or(b.CollectorName, b.Collector))

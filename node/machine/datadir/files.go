@@ -25,6 +25,7 @@ const (
 	TableFile    = "table.json"  // the last known table, used when the node starts alone
 	SitesFile    = "sites.json"  // a member's list of client nodes; see package fleet
 	CopiesDir    = "copies"      // the default outboxes of copied directories; package config repeats the name
+	ArchivesDir  = "archives"    // the default archives of outboxes; package config repeats the name
 	// LocalTokenFile has the secret with which local commands use a node without the network key. Each start replaces it.
 	LocalTokenFile = "local.token"
 	// PermitFile lets a member form a new network. It is empty. init creates it, and the member removes it once it has a network.
@@ -65,6 +66,10 @@ const (
 	//
 	//	{"version":1,"inboxes":{"c-1f0a…":"/srv/in"}}
 	InboxesFile = "inboxes.json"
+	// ServedFile is the Index of the inboxes that `bucket-relay each` serves, with their ledger ids:
+	//
+	//	{"version":1,"inboxes":{"/srv/in":"7c9e6679-…"}}
+	ServedFile = "served.json"
 	// DirectoriesFile is the Index of the outboxes, inboxes and archives that the node has opened.
 	// Package config reads it too.
 	//

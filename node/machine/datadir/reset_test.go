@@ -12,7 +12,8 @@ import (
 var machineState = []string{
 	LockFile, TokenFile, LocalTokenFile, // each start renews them
 	CopiesDir, DirectoriesFile, FormersFile, OutboxesFile, StraysFile, PausesFile, // they protect unsent files
-	ResetFile, PreviousDir, InheritedFile,
+	ArchivesDir,
+	ResetFile, PreviousDir, InheritedFile, ServedFile,
 }
 
 func TestResetDecidesAboutEveryEntry(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -219,6 +220,19 @@ type InstanceSettings struct {
 	RunsCommand bool          // the instance runs a program of the operator
 	Grace       time.Duration // how long its work may continue after SIGTERM
 	MayEnd      bool          // after a successful exit, the instance stays stopped until the next boot
+	IsStage     bool          // the instance runs with the StageGroup
+}
+
+// StageGroup is the primary group of the stages. Linux opens /proc/PID/root only to a process with the same user and
+// primary group, so a stage cannot reach the network key through the node.
+const StageGroup = "bucket-relay-stage"
+
+// CreateStageGroup creates the StageGroup, unless it exists.
+func CreateStageGroup(ctx context.Context) error {
+	if output, err := exec.CommandContext(ctx, "groupadd", "--system", "--force", StageGroup).CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot create the group %s: %w: %s", StageGroup, err, strings.TrimSpace(string(output)))
+	}
+	return nil
 }
 
 // stopMargin is the time for the shutdown after the grace. The template allows the same after the default grace.
@@ -262,6 +276,9 @@ func (s InstanceSettings) DropIn(command string) string {
 	}
 	if s.Grace > 0 {
 		lines = append(lines, fmt.Sprintf("TimeoutStopSec=%.0fs", (s.Grace+stopMargin).Seconds()))
+	}
+	if s.IsStage {
+		lines = append(lines, "Group="+StageGroup, "SupplementaryGroups=bucket-relay")
 	}
 	if s.MayEnd {
 		lines = append(lines, "Restart=on-failure")

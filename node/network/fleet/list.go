@@ -228,6 +228,7 @@ func (e entry) site(name string, now time.Time) httpapi.Site {
 	s.Dead = r.Dead
 	s.Sends = slices.Clone(r.Sends)
 	s.Stages = r.Jobs.List()
+	s.FailedAt = r.Jobs.Failures()
 	s.Managed = r.Managed
 	s.Unopened = slices.Clone(r.Unopened)
 	s.Overridden = slices.Clone(r.Overridden)

@@ -9,7 +9,7 @@ import (
 
 func TestRetainedFilesOfASiteAgeAndAreNoBacklog(t *testing.T) {
 	now := time.Now()
-	state := httpapi.SiteState{Status: httpapi.StatusOK, Retained: httpapi.SiteRetained{Files: 5, OldestS: 120, Failed: 9}}
+	state := httpapi.SiteState{Status: httpapi.StatusOK, Retained: httpapi.Retained{Files: 5, OldestS: 120, Failed: 9}}
 	report := httpapi.SiteReport{SiteState: state, Spools: []httpapi.SiteSpool{{Kind: httpapi.KindOutbox, SiteState: state}}}
 	e := entry{SiteRecord: httpapi.SiteRecord{Report: &httpapi.StoredReport{SiteReport: report.Bounded(), At: now.Add(-time.Minute)}}}
 	want := httpapi.Retained{Files: 5, OldestS: 180, Failed: 5}

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/access"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/keyring"
+	"github.com/bucket-relay/bucket-relay/node/network/release"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
@@ -82,6 +83,7 @@ type rightsHolder struct {
 	grants     []fsm.Grant
 	inContact  bool
 	isWindows  bool
+	isOldest   bool                // a device runs release.Oldest
 	fixed      config.FixedOptions // of its device, preferably a device that is in contact
 	whyNoGrant string              // why there is no grant, with the remedy
 }
@@ -118,6 +120,7 @@ func rightsHolders(sites []httpapi.Site, table fsm.Table, records []httpapi.Toke
 			h = add(g)
 			if !byID[g.Token].Revoked {
 				h.isWindows = h.isWindows || s.Windows
+				h.isOldest = h.isOldest || s.Version == release.Oldest
 				if !h.inContact {
 					h.fixed = s.FixedOptions
 				}
@@ -207,6 +210,10 @@ func selectHolders(holders []*rightsHolder, patterns []string) (map[*rightsHolde
 	return selected, nil
 }
 
+func keepsFiles(g fsm.Grant) bool {
+	return slices.ContainsFunc(g.SendOptions.Clusters(), func(cluster string) bool { return g.SendOptions[cluster][config.OptionKeep] != "" })
+}
+
 // planSite applies the change to all tokens of a site, or to none.
 func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (site httpapi.SiteChanged, changed []grantChange) {
 	site = httpapi.SiteChanged{Name: h.name, Silent: !h.inContact}
@@ -233,6 +240,9 @@ func (c rightsChange) planSite(h *rightsHolder, byName bool, now time.Time) (sit
 			if err := checkForWindows(httpapi.RightsOf(step.before), httpapi.RightsOf(step.after)); err != nil {
 				return skipped(err), nil
 			}
+		}
+		if h.isOldest && keepsFiles(step.after) { // the site would close the outbox
+			return skipped(fmt.Errorf("version %s lacks the option keep; upgrade bucket-relay at the site", release.Oldest)), nil
 		}
 		if step.isChange {
 			changed = append(changed, step.grantChange)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
+	"github.com/bucket-relay/bucket-relay/node/network/release"
 )
 
 // planRights plans a change for a fleet with one site of each kind, and summarizes the result for each site.
@@ -28,6 +29,9 @@ func planRights(req httpapi.SiteChange) (string, error) {
 	sites := []httpapi.Site{{Name: "unnamed", NodeID: "n7", Token: "7"}}
 	for token, name := range map[string]string{"1": "shop-1", "2": "shop-2", "3": "stolen", "5": "old-1", "6": "old-2"} {
 		sites = append(sites, httpapi.Site{Name: name, NodeID: "n" + token, Token: token, Verified: true, Windows: name == "old-2"})
+		if name == "shop-2" {
+			sites[len(sites)-1].Version = release.Oldest
+		}
 	}
 	change, err := parseRightsChange(req)
 	if err != nil {
@@ -59,6 +63,7 @@ func TestChangeOfRights(t *testing.T) {
 		"0 changed; stolen: it is revoked; unnamed: it has no token in its own name":                                         {Sites: list("stolen unnamed"), Renew: true},
 		"0 changed; old-2: an ordered outbox is not supported on Windows":                                                    {Sites: list("old-2"), SendOptions: fsm.SendOptions{"sales": {"ordered": "true"}}},
 		"0 changed; old-2: an inbox with the option processed is not supported on Windows":                                   {Sites: list("old-2"), Options: fsm.InboxOptions{"prices": list("processed")}},
+		"0 changed; shop-2: version 0.12.0 lacks the option keep":                                                            {Sites: list("shop-2"), SendOptions: fsm.SendOptions{"sales": {"keep": "7d"}}},
 		"0 changed; shop-1: it would have no right left":                                                                     {Sites: list("shop-1"), StopSend: list("sales"), StopCollect: list("prices")},
 		"0 changed; invited: it has send:sales through the cluster '*'":                                                      {Sites: list("invited"), StopSend: list("sales")},
 		"0 changed; shop-2: it may not collect for menus, so it has no inbox to set replace for":                             {Sites: list("shop-2"), Options: map[string][]string{"menus": {"replace"}}},

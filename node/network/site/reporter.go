@@ -247,8 +247,8 @@ func sizeOf(report httpapi.SiteReport) int {
 
 // sameReport reports whether b is what a becomes when nothing but time passes. It ignores retained files.
 func sameReport(a, b httpapi.SiteReport, elapsed time.Duration) bool {
-	sameFiles := sameActivity(a, b, elapsed) && slices.EqualFunc(a.Jobs.List(), b.Jobs.List(), similarStage)
-	return sameNode(a, b) && sameManagement(a, b) && sameFiles
+	sameJobs := slices.EqualFunc(a.Jobs.List(), b.Jobs.List(), similarStage) && a.Jobs.FailedAt == b.Jobs.FailedAt
+	return sameNode(a, b) && sameManagement(a, b) && sameActivity(a, b, elapsed) && sameJobs
 }
 
 // sameNode compares the site's name and version, and its means of contact with the members.
@@ -283,7 +283,7 @@ func sameWork(a, b *httpapi.Work, elapsed time.Duration) bool {
 	}
 	sameFiles := a.Files == b.Files && hasAged(int64(a.OldestS), int64(b.OldestS), elapsed)
 	samePace := (a.FilesPerS > 0) == (b.FilesPerS > 0)
-	sameState := a.State == b.State && a.Urgent == b.Urgent
+	sameState := a.State == b.State && a.Urgent == b.Urgent && a.Program == b.Program
 	return sameState && a.Outbox == b.Outbox && sameFiles && samePace
 }
 
@@ -327,8 +327,8 @@ func sameCondition(a, b httpapi.SiteState) bool {
 	return sameProblem && sameText && reflect.DeepEqual(a.Detail, b.Detail)
 }
 
-func sameRetained(a, b httpapi.SiteRetained, elapsed time.Duration) bool {
-	return a.Files == b.Files && a.Failed == b.Failed && hasAged(a.OldestS, b.OldestS, elapsed)
+func sameRetained(a, b httpapi.Retained, elapsed time.Duration) bool {
+	return a.Files == b.Files && a.Failed == b.Failed && hasAged(int64(a.OldestS), int64(b.OldestS), elapsed)
 }
 
 // hasAged reports whether two ages in seconds have the same start, or are both absent.
@@ -341,6 +341,7 @@ func hasAged(before, after int64, elapsed time.Duration) bool {
 func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	r := httpapi.SiteReport{Name: st.Name, Version: st.Version, Windows: message.ThisSystem.IsWindows(), SiteState: stateOf(st.Condition())}
 	queued := map[string]int{}
+	failedAt := map[string]int{}
 	for _, s := range spools {
 		one := httpapi.SiteSpool{Name: s.Name, Kind: s.Kind, SiteState: stateOf(s.Condition()), Work: reportedWork(s.Work)}
 		one.Files = s.Queued + s.InFlight
@@ -358,19 +359,18 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 		if slices.ContainsFunc(spools, func(in httpapi.Spool) bool { return in.Work != nil && in.Work.Outbox == s.Name }) {
 			one.Clusters = s.Clusters
 		}
-		if kept := s.Retained; retainedFilesLinger(s) {
-			one.Retained = httpapi.SiteRetained{Files: kept.Files, OldestS: int64(kept.OldestS), Failed: kept.Failed}
-			r.Retained = httpapi.SiteRetained{
-				Files:   r.Retained.Files + kept.Files,
-				OldestS: max(r.Retained.OldestS, one.Retained.OldestS),
-				Failed:  r.Retained.Failed + kept.Failed,
-			}
+		if retainedFilesLinger(s) {
+			one.Retained = s.Retained
+			r.Retained = r.Retained.Plus(s.Retained)
 		}
 		for _, t := range s.Targets {
 			queued[t.Cluster] += t.Queued + t.InFlight
 		}
 		for _, pool := range s.Pools {
 			queued[pool.Cluster] += pool.Files
+		}
+		for cluster, jobs := range s.FailedAt {
+			failedAt[cluster] += jobs
 		}
 		r.Spools = append(r.Spools, one)
 	}
@@ -380,14 +380,14 @@ func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	for _, cluster := range slices.Sorted(maps.Keys(queued)) {
 		r.Sends = append(r.Sends, httpapi.SiteQueue{Cluster: cluster, Queued: queued[cluster]})
 	}
-	r.Jobs = httpapi.SiteStagesOf(stagesOf(spools))
+	r.Jobs = httpapi.SiteStagesOf(stagesOf(spools)).WithFailures(failedAt)
 	return r.Bounded()
 }
 
 // reportedWork omits the figures of a worker that keeps up, because each of its files would cause two reports.
 func reportedWork(w *httpapi.Work) *httpapi.Work {
 	if w != nil && w.State == httpapi.WorkOK && w.OldestS < retainedAge.Seconds() {
-		return &httpapi.Work{State: w.State, Urgent: w.Urgent, Outbox: w.Outbox}
+		return &httpapi.Work{State: w.State, Urgent: w.Urgent, Outbox: w.Outbox, Program: w.Program}
 	}
 	return w
 }

@@ -42,18 +42,18 @@ func TestRetainedFilesCauseFewReports(t *testing.T) {
 func TestRetainedFilesAreReported(t *testing.T) {
 	for name, tc := range map[string]struct {
 		spools func(minute int) []httpapi.Spool
-		want   httpapi.SiteRetained
+		want   httpapi.Retained
 	}{
-		"once, while they only age": {func(m int) []httpapi.Spool { return retainingOutbox(5, time.Duration(m)*time.Minute, 0) }, httpapi.SiteRetained{Files: 5, OldestS: 120}},
-		"at once if one has failed": {func(m int) []httpapi.Spool { return retainingOutbox(5, time.Duration(m)*time.Minute, 1) }, httpapi.SiteRetained{Files: 5, Failed: 1}},
+		"once, while they only age": {func(m int) []httpapi.Spool { return retainingOutbox(5, time.Duration(m)*time.Minute, 0) }, httpapi.Retained{Files: 5, OldestS: 120}},
+		"at once if one has failed": {func(m int) []httpapi.Spool { return retainingOutbox(5, time.Duration(m)*time.Minute, 1) }, httpapi.Retained{Files: 5, Failed: 1}},
 		"at once with a warning about them": {func(m int) []httpapi.Spool {
 			spools := retainingOutbox(5, time.Duration(m)*time.Minute, 0)
 			spools[0].Code = spool.CodeRetained
 			return spools
-		}, httpapi.SiteRetained{Files: 5}},
+		}, httpapi.Retained{Files: 5}},
 		"until they end, despite the limit": {func(m int) []httpapi.Spool {
 			return retainingOutbox(24*60-1-m, time.Duration(min(10, 24*60-1-m))*time.Hour, 0)
-		}, httpapi.SiteRetained{}},
+		}, httpapi.Retained{}},
 	} {
 		if got := simulateDay(t, tc.spools).last; got.Retained != tc.want || got.Spools[0].Retained != tc.want || got.Files != 0 {
 			t.Errorf("%s: %+v", name, got)

@@ -249,22 +249,51 @@ func (t *Tunnels) authorizeRemote(r *http.Request, right httpapi.Right, _ string
 		return fmt.Errorf("%w: only members may query a site through its tunnel", httpapi.ErrForbidden)
 	case right == httpapi.RightRead || right == httpapi.RightFollow || t.cfg.Node.Network.RemoteAdmin:
 		return nil
-	case (r.URL.Path == "/v1/queues/move" || r.URL.Path == "/v1/queues/drop") && !t.cfg.OptedOut():
+	case t.cfg.OptedOut():
+	case r.URL.Path == "/v1/queues/move", r.URL.Path == "/v1/queues/drop":
 		return t.authorizeQueueChange(r)
+	case r.URL.Path == "/v1/failed/retry": // the jobs go where they went before
+		return nil
+	case r.URL.Path == "/v1/resend":
+		return t.authorizeResend(r)
 	}
 	return fmt.Errorf("%w: site %s is read-only through its tunnel; run the command on the site, or set network.remote_admin there and restart it",
 		httpapi.ErrForbidden, t.cfg.Node.Name)
 }
 
-// authorizeQueueChange permits a move or a drop only if the queue has lost its collector. That gives a member no new
-// power over the files, because it could register that collector and receive them. The function reads the body of
-// r, whose size the server has limited, and leaves a copy for the handler.
-func (t *Tunnels) authorizeQueueChange(r *http.Request) error {
+// peekBody decodes the body of r, whose size the server has limited, and leaves a copy for the handler.
+func peekBody[T httpapi.QueueChange | httpapi.Resend](r *http.Request) (request T, _ error) {
 	body, err := io.ReadAll(r.Body)
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	var change httpapi.QueueChange
-	if err != nil || json.Unmarshal(body, &change) != nil {
-		return httpapi.Problemf(httpapi.ErrInvalid, "the body is not a change of a queue")
+	if err != nil || json.Unmarshal(body, &request) != nil {
+		return request, httpapi.Problemf(httpapi.ErrInvalid, "the body is not valid for this request")
+	}
+	return request, nil
+}
+
+// authorizeResend permits a resend by the site's own rules, and limits the request to the files that the site has meant
+// to send.
+func (t *Tunnels) authorizeResend(r *http.Request) error {
+	resend, err := peekBody[httpapi.Resend](r)
+	if err != nil {
+		return err
+	}
+	if resend.IgnoreRules {
+		return fmt.Errorf("%w: site %s does not let members ignore its rules; run the command on the site", httpapi.ErrForbidden, t.cfg.Node.Name)
+	}
+	resend.OmitsSkipped = true
+	body, err := json.Marshal(resend)
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.ContentLength = int64(len(body))
+	return err
+}
+
+// authorizeQueueChange permits a move or a drop only if the queue has lost its collector. That gives a member no new
+// power over the files, because it could register that collector and receive them.
+func (t *Tunnels) authorizeQueueChange(r *http.Request) error {
+	change, err := peekBody[httpapi.QueueChange](r)
+	if err != nil {
+		return err
 	}
 	if err := change.Check(); err != nil {
 		return err
@@ -279,6 +308,8 @@ func (t *Tunnels) Accepts(c message.Command) bool {
 		return false
 	case t.cfg.Node.Network.RemoteAdmin, c.Name == "dead ls", c.Name == "queue ls":
 		return true
+	case c.Name == "resend":
+		return !t.cfg.OptedOut()
 	}
 	changesQueue := c.Name == "queue move" || c.Name == "queue drop"
 	return changesQueue && !t.cfg.OptedOut() && t.checkStranded(c.Queue()) == nil

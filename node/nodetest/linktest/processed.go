@@ -89,7 +89,7 @@ func testAskWithoutResponse(f *fixture) {
 		fail()
 		_, err := f.link.Ask(f.Context(), cluster, []string{"a"})
 		f.wantError(err, link.Refused, link.CodeUnreachable)
-		_, err = f.link.Act(f.Context(), cluster, spool.WorkerInspect, nil)
+		_, err = f.link.Follow(f.Context(), cluster, spool.Follow{})
 		f.wantError(err, link.Refused, link.CodeUnreachable)
 	}
 }

@@ -16,31 +16,42 @@ func (w idleWorker) Load() (load spool.Load, ok bool) {
 	return spool.Load{Unread: w.inbox.Arrivals(), State: spool.ConsumerWorking}, true
 }
 
+// Inspect implements transfer.Worker.
+func (w idleWorker) Inspect(keys []string) (spool.WorkerReport, error) {
+	return w.report(w.inbox.States(keys))
+}
+
 // Act implements transfer.Worker.
 func (w idleWorker) Act(action spool.WorkerAction, keys []string) (spool.WorkerReport, error) {
-	states, err := w.inbox.Act(action, keys, false)
+	if action == spool.WorkerKeep {
+		return w.Inspect(keys)
+	}
+	return w.report(w.inbox.Recall(keys, inbox.Recall{}))
+}
+
+func (w idleWorker) report(states []spool.Processing, err error) (spool.WorkerReport, error) {
 	load, _ := w.Load()
 	return spool.WorkerReport{States: states, Load: load}, err
 }
 
-// testAct checks every action. A collector that is no worker must decline them, and store or remove no file.
+// testAct checks every order. A collector that is no worker must decline them, and store or remove no file.
 func testAct(f *fixture) {
 	offers := itemOffers("item", 3)
 	f.mustDeliver(offers[:2]...)
 	keys := []string{offers[2].Key, offers[1].Key, offers[0].Key}
 	for _, step := range []struct {
-		action spool.WorkerAction
+		order  spool.WorkerAction
 		keys   []string
 		states string
 		unread int
 	}{
-		{action: spool.WorkerInspect, states: "[]", unread: 2},
-		{action: spool.WorkerWithdraw, keys: keys, states: "[unknown withdrawn withdrawn]"},
-		{action: spool.WorkerRestore, keys: keys[2:], states: "[pending]", unread: 1},
-		{action: spool.WorkerInspect, keys: keys, states: "[unknown withdrawn pending]", unread: 1},
-		{action: spool.WorkerRemove, keys: keys[:2], states: "[unknown unknown]", unread: 1},
+		{states: "[]", unread: 2},
+		{order: spool.WorkerKeep, keys: keys[2:], states: "[pending]", unread: 2},
+		{order: spool.WorkerRecall, keys: keys[:2], states: "[unknown recalled]", unread: 1},
+		{keys: keys, states: "[unknown unknown pending]", unread: 1},
+		{order: spool.WorkerRemove, keys: keys[:2], states: "[unknown unknown]", unread: 1},
 	} {
-		report, err := f.link.Act(f.Context(), cluster, step.action, step.keys)
+		report, err := f.link.Follow(f.Context(), cluster, spool.Follow{Order: step.order, Keys: step.keys})
 		if !f.collector.isWorker {
 			f.wantError(err, link.Refused, link.CodeNotAcknowledged)
 		} else if err != nil || fmt.Sprint(report.States) != step.states || report.Load.Unread != step.unread {
@@ -48,7 +59,7 @@ func testAct(f *fixture) {
 		}
 	}
 	if f.collector.isWorker {
-		_, err := f.link.Act(f.Context(), "other", spool.WorkerRemove, keys)
+		_, err := f.link.Follow(f.Context(), "other", spool.Follow{Order: spool.WorkerRemove, Keys: keys})
 		f.wantError(err, link.Refused, "wrong-cluster")
 		delete(f.want, offers[1].Name)
 	}

@@ -145,7 +145,7 @@ func (u *Uploader) Move(ctx context.Context, name, to string, before time.Time) 
 
 // moveTo moves files for an operator. It returns their number and the files that stay.
 func (u *Uploader) moveTo(ctx context.Context, from, target *outbox.Queue, items []outbox.Item) (int, []outbox.Item, error) {
-	moved, left, err := u.events.move(ctx, from, target, items, reasonOperator)
+	moved, left, err := u.events.move(ctx, from, target, items, reasonOperator, false)
 	target.Return(moved...)
 	return len(moved), left, err
 }
@@ -442,7 +442,7 @@ func (u *Uploader) keepFileIDs(from *outbox.Queue, items []outbox.Item) {
 	if err != nil || h.queue == nil { // an unassigned queue delivers no files
 		return
 	}
-	kind := h.queue.worker.view(time.Now()).kind
+	kind := h.queue.worker.currentKind()
 	var delivered []outbox.Item
 	for _, it := range items {
 		if mayBeAtWorker(kind, from, it) {
@@ -461,10 +461,5 @@ func mayBeAtWorker(kind collectorKind, from *outbox.Queue, it outbox.Item) bool 
 		return it.Released || it.FromEarlierRun || newFile(it, time.Now()).inDoubt()
 	}
 	// The collector has not responded since the sender's start. It may be a worker if it has asked to retain the file.
-	src, err := from.Open(it)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = src.Close() }() // only read
-	return src.HasReceipt()
+	return wasDelivered(from, it)
 }

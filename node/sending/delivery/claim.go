@@ -92,7 +92,14 @@ func (u *Uploader) attach(files *outbox.Queue) {
 		}
 		q.attach(files)
 	case u.router.unassigned[cluster] == nil && u.ctx.Err() == nil:
-		uq := &unassignedQueue{env: &u.environment, uploader: u, cluster: cluster, files: files, wake: make(chan struct{}, 1)}
+		uq := &unassignedQueue{
+			env:      &u.environment,
+			uploader: u,
+			cluster:  cluster,
+			pool:     u.poolLocked(cluster),
+			files:    files,
+			wake:     make(chan struct{}, 1),
+		}
 		u.router.unassigned[cluster] = uq
 		u.wg.Go(uq.loop)
 	}

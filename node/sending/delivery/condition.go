@@ -81,12 +81,12 @@ func (d diagnosis) sending() spool.Condition {
 	return healthy
 }
 
-// isVanishedWorker reports whether the collector is a limited worker that does not respond, and no file waits for it. Such
-// workers come and go. The unassigned queue reports the files that find no worker.
+// isVanishedWorker reports whether the collector is a worker that does not respond, and no file waits for it.
+// Workers come and go. The unassigned queue reports the files that find no worker.
 func (d diagnosis) isVanishedWorker() bool {
 	failure := d.q.collector.failure
 	isSilent := failure.Status == 0 && !failure.Untrusted()
-	return d.files == 0 && isSilent && d.q.worker.isLimited()
+	return d.files == 0 && isSilent && d.q.worker.isWorker()
 }
 
 // retryRemedy returns the remedy for a delayed file, or nil if its failure has no specific remedy.
@@ -119,7 +119,7 @@ func (d diagnosis) unlisted() spool.Condition {
 	return c
 }
 
-// isHandingOver reports whether a search or a request has all loaded files of a worker in a pool.
+// isHandingOver reports whether a request has all loaded files of a worker in a pool.
 func (d diagnosis) isHandingOver() bool {
 	for range d.q.schedule.Waiting() {
 		return false

@@ -103,7 +103,7 @@ func isDigestConflict(err error) bool {
 // askStates returns one state per idempotency key, which is zero if the query fails. final reports that the
 // queue is known to retain no files for the receiving collector.
 func (r *request) askStates(keys []string) (states []spool.Processing, final bool) {
-	if r.legacy || r.env.cfg.MaxAge > 0 {
+	if r.legacy {
 		return make([]spool.Processing, len(keys)), true
 	}
 	states, err := r.link.Ask(r.env.ctx, string(r.from.cluster), keys)

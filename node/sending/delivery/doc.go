@@ -23,20 +23,19 @@
 //
 // A job is a file that its sender keeps until a consumer has processed it, usually in a pool: a cluster of workers.
 //
-//  1. The file takes steps 1 to 6 above. In a pool, it goes to the worker with the fewest unfinished files for each
-//     slot (router.go).
+//  1. The file takes steps 1 to 6 above. In a pool, it stays unassigned until a worker has capacity (pool_room.go).
 //  2. The receipt asks the sender to retain the file. The file is synced and stays in its queue, and the receipt is
 //     stored (retained.go). The collector that issued the receipt is the job's holder (holder.go).
-//  3. The queue polls the holder for the job's state (query.go). If the job has failed at a worker, the queue asks for
-//     the details and stores the failure (job_progress.go). Package job has the states.
-//  4. Meanwhile a balancer follows the workers' loads (balancer.go, worker.go), and moves a waiting job to a worker
-//     that would begin it sooner (move.go). Package balance makes these decisions, and its design has the protocol.
+//  3. The queue polls the holder for the job's state (query.go). A worker reports it in a held request instead
+//     (follow.go). If the job has failed there, the queue stores the details (job_progress.go). Package job has the states.
+//  4. Meanwhile the pool follows the workers' loads (pool.go, worker.go), and takes a job back if another worker would
+//     begin it sooner (recall.go). Package balance makes these decisions, and its design has the protocol.
 //  5. When the job is processed, its file is removed as in step 7. A failed job stays until an operator retries or
 //     removes it (failed.go, jobs.go).
 //
 // If the holder loses a job, the queue forgets the receipt and sends the file again. After a restart, the queue looks
 // up its receipts with queries, which saves the uploads (receipt_recovery.go). A retained file whose content is no
-// longer the delivered content becomes a dead letter (differing.go). A request to delete or restore the holder's copy
+// longer the delivered content becomes a dead letter (differing.go). An order to delete the holder's copy
 // is repeated until the holder confirms it (followups.go). A newer version ends the failure of a job, and may make a
 // waiting job needless (outdated.go). The results of one run go to one inbox (runs.go).
 //

@@ -3,6 +3,7 @@ package delivery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -46,6 +47,31 @@ func (u *Uploader) FailedFiles(selects outbox.DeadSelector) *FailedFiles {
 	return &FailedFiles{uploader: u, selects: selects}
 }
 
+// resumeWait limits [Uploader.AwaitResumed], because a disk may hang.
+const resumeWait = 10 * time.Second
+
+// ErrResuming is returned while the failed jobs of an earlier run are incomplete.
+var ErrResuming = errors.New("the outbox has not yet read all its jobs from the disk; try again")
+
+// AwaitResumed waits until the uploader knows all jobs that had failed before its start.
+func (u *Uploader) AwaitResumed(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, resumeWait, ErrResuming)
+	defer cancel()
+	for _, q := range u.allQueues() {
+		if !q.attached() {
+			continue
+		}
+		select {
+		case <-q.resumed:
+		case <-q.retired:
+		case <-q.env.ctx.Done():
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
 // Notes says what the changes so far have left undone at the collectors.
 func (ff *FailedFiles) Notes() []message.Text {
 	ff.mu.Lock()
@@ -56,6 +82,9 @@ func (ff *FailedFiles) Notes() []message.Text {
 // Each asks the holders why the files have failed, and visits the files in any order. For a holder that does not
 // respond, it uses the earlier responses.
 func (ff *FailedFiles) Each(ctx context.Context, visit func(FailedFile) error) error {
+	if err := ff.uploader.AwaitResumed(ctx); err != nil {
+		return err
+	}
 	return forEachCollector(ff.selectJobs(), func(at *jobsAt) error {
 		for _, b := range at.batches {
 			files, whys := b.explain(ctx, at)
@@ -100,6 +129,22 @@ func (ff *FailedFiles) GiveUp(ctx context.Context) error {
 		return b.drop(ctx, files)
 	}
 	return ff.change(ctx, func(FailedFile) bool { return true }, giveUp, keepsDeadLetters)
+}
+
+// Entries returns the selected files without a request to their holders. The queue of an entry is the one that retains
+// the file. isSettled has the files whose failure no operator of a collector can end.
+func (ff *FailedFiles) Entries() (entries []outbox.DeadEntry, isSettled map[spool.ID]bool) {
+	isSettled = map[spool.ID]bool{}
+	for _, at := range ff.selectJobs() {
+		for _, b := range at.batches {
+			for f, j := range b.holder.failedAmong(b.files) {
+				id := b.holder.idOf(f)
+				entries = append(entries, outbox.DeadEntry{ID: id, Name: f.Name(), Queue: b.queue.name})
+				isSettled[id] = j.IsSettled
+			}
+		}
+	}
+	return entries, isSettled
 }
 
 func keepsDeadLetters(at *jobsAt) message.Text {
@@ -176,6 +221,9 @@ func (ff *FailedFiles) retry(ctx context.Context, at *jobsAt, b *jobBatch, files
 	if !isOrdered && (at.target.isWorker || at.failure != nil || len(b.unsettled(files)) < len(files)) {
 		return ff.sendAgain(ctx, at, b, files)
 	}
+	if err := b.recordRetries(files); err != nil { // the inbox asks for a job again if a result of it has failed
+		return 0, err
+	}
 	if jobs := at.act(ctx, spool.JobRetry, b.idsOf(files)); jobs == nil {
 		return 0, mustActThere(at, "dead retry")
 	}
@@ -205,15 +253,11 @@ func (ff *FailedFiles) sendAgain(ctx context.Context, at *jobsAt, b *jobBatch, f
 	return n, damageErr
 }
 
-// recordRetries makes the next run of each file a new run through the whole chain. That excludes a file that other
-// workers run too, because its retry must neither repeat nor replace their results.
+// recordRetries makes the next upload of each file a new run through the whole chain.
 func (b *jobBatch) recordRetries(files []*retainedFile) error {
-	hasOneWorker := len(b.queue.uploader.clusterView(b.queue.cluster).listed) == 1
-	var items []outbox.Item
-	for _, f := range files {
-		if hasOneWorker || !f.Fixed() {
-			items = append(items, b.itemOf(f))
-		}
+	items := make([]outbox.Item, len(files))
+	for i, f := range files {
+		items[i] = b.itemOf(f)
 	}
 	if err := b.holder.from.files.RecordRetries(items); err != nil {
 		return fmt.Errorf("record the retry: %w", err)
@@ -264,6 +308,7 @@ type explanation struct {
 	storedFailure
 	hasText   bool // the holder has stated the cause
 	isSettled bool
+	stage     string // see [job.Job.LaterStage]
 }
 
 // explain returns the files of a batch that are failed, with their failures. It asks the holder unless the job is settled,
@@ -278,14 +323,16 @@ func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedF
 	for _, f := range b.files {
 		j, isFailed := jobs[f]
 		report, hasReport := reports[f]
-		if hasReport && report.State != spool.ProcessingFailed { // an operator has acted at the inbox
+		if hasChanged := hasReport && report.State != spool.ProcessingFailed; hasChanged {
 			b.queue.queryBy(b.holder.to, time.Time{})
-			continue
+			if !b.holder.hasLostDeadLetter(f, report.State) { // an operator has acted at the inbox
+				continue
+			}
 		}
 		if !isFailed {
 			continue
 		}
-		why := explanation{isSettled: j.IsSettled}
+		why := explanation{isSettled: j.IsSettled, stage: j.LaterStage()}
 		if report.Failure.Code != "" {
 			why.storedFailure = failureOf(j, report)
 		} else if r := b.holder.from.jobRecordOf(b.itemOf(f)); r.Failure != nil && r.Holder == b.holder.to.id {
@@ -298,6 +345,13 @@ func (b *jobBatch) explain(ctx context.Context, at *jobsAt) (failed []*retainedF
 		whys = append(whys, why)
 	}
 	return failed, whys
+}
+
+// hasLostDeadLetter reports whether a job stays failed, although its holder has no record of it. It takes mu.
+func (h *holder) hasLostDeadLetter(f *retainedFile, reported spool.ProcessingState) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return reported == spool.ProcessingUnknown && h.keepsFailure(f)
 }
 
 // failedAmong returns the jobs of those files that the holder still lists as failed. It takes mu.
@@ -334,8 +388,11 @@ func failedFile(at *jobsAt, it outbox.Item, why explanation) FailedFile {
 		Failure:   spool.Failure{Code: why.Code, Attempts: why.Attempts, Cause: why.Cause, Output: why.Output},
 		At:        cmp.Or(why.At, it.Since).UTC(),
 	}
+	file.Stage = cmp.Or(why.stage, string(file.Cluster))
 	switch {
-	case why.hasText, why.isSettled:
+	case why.hasText, why.isSettled && why.Attempts == 0:
+	case why.isSettled:
+		file.Note = message.Of("the log of a worker has the output of its command; a site gets that output only from `work --send-errors`")
 	case at.hasDeclined():
 		file.Note = message.Format("%s; %s shows the error texts", at.problem(), message.RunAtCollector(at.collector.id, "dead ls"))
 	case at.failure != nil:

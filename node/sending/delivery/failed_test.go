@@ -46,18 +46,9 @@ func TestFailedFilesAtACollectorThatDeclinesActions(t *testing.T) {
 	})
 }
 
-func TestRetryIsANewRunUnlessOtherWorkersHaveTheJob(t *testing.T) {
-	for _, tc := range []struct {
-		mode     fsm.Mode
-		workers  []string
-		isNewRun bool
-	}{
-		{fsm.ModeOne, []string{"a"}, true},
-		{fsm.ModeKey, []string{"a"}, true},
-		{fsm.ModeAll, []string{"a"}, true},
-		{fsm.ModeAll, []string{"a", "b"}, false},
-	} {
-		inBubble(t, tc.mode, tc.workers, func(t *testing.T, b *retainFixture) {
+func TestRetryIsANewRun(t *testing.T) {
+	for _, mode := range []fsm.Mode{fsm.ModeOne, fsm.ModeKey, fsm.ModeAll} {
+		inBubble(t, mode, []string{"a"}, func(t *testing.T, b *retainFixture) {
 			b.start()
 			b.deliver("bad")
 			b.consume("a", spool.ProcessingFailed)
@@ -68,8 +59,8 @@ func TestRetryIsANewRunUnlessOtherWorkersHaveTheJob(t *testing.T) {
 			}
 			b.advance(time.Second)
 			b.wantPublished("a", "bad", "bad?")
-			if isNewRun := b.inbox("a").retry != 0; isNewRun != tc.isNewRun {
-				t.Errorf("in mode %s with the workers %v, the retry is a new run: %t", tc.mode, tc.workers, isNewRun)
+			if b.inbox("a").retry == 0 {
+				t.Errorf("in mode %s, the retry has no number", mode)
 			}
 		})
 	}

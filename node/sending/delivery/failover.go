@@ -24,7 +24,8 @@ import (
 // A file is in doubt when its collector may have published it. Such a file is never moved to
 // another queue: a move gives it a new id, and the collector would not recognize the file if it
 // came back. The file stays in its queue, and that queue sends it to a stand-in, which is another
-// collector of the cluster. Every collector therefore sees the file under one id only.
+// collector of the cluster. Every collector therefore sees the file under one id only. A pool needs
+// no stand-ins, because a worker deletes its copy on the sender's order.
 
 // failover decides when the files of a queue may leave its collector, and moves the files that are not in doubt.
 type failover struct {
@@ -153,6 +154,55 @@ func (fo *failover) reassign() bool {
 	return moved > 0
 }
 
+// isInPool reports whether the queue's collector is a worker whose files in doubt become unassigned, and need no stand-in.
+// A worker may have been silent since the sender's start.
+func (fo *failover) isInPool(cl fsm.Cluster) bool {
+	w := fo.queue.worker
+	return cl.Mode == fsm.ModeOne && w.pool.hasWorkers.Load() && w.currentKind() != kindOther
+}
+
+// unassign returns the files without a receipt that should not wait for the queue's worker. All of them go if it has left
+// the table. Those in doubt go after failover_after, and the others if it is full. The caller must hold workMu.
+func (fo *failover) unassign() {
+	q := fo.queue
+	now := time.Now()
+	cl, others := fo.substitutes(now)
+	isFailing := len(others) > 0 && fo.isInPool(cl)
+	hasLeft := q.queryTarget().hasLeft()
+	_, notBefore := q.worker.admission()
+	isFull := now.Before(notBefore)
+	if !isFailing && !hasLeft && !isFull {
+		return
+	}
+	fo.mu.Lock()
+	mayMove := q.pause.OK() && !fo.isDelayedLocked(now) && !fo.env.closing.Load() && fo.collector.mode == fsm.ModeOne
+	delay := fo.standInDelayLocked()
+	files := fo.schedule.Remove(func(f *file, isDelayed bool) bool {
+		switch {
+		case !mayMove || f.mobility() == immobile:
+			return false
+		case hasLeft:
+			return true
+		case f.inDoubt():
+			return isFailing && f.isDueForStandIn(delay, now)
+		}
+		return isFull && !f.resume && !isDelayed
+	})
+	fo.mu.Unlock()
+	if len(files) == 0 {
+		return
+	}
+	inDoubt := itemsOf(slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return !f.inDoubt() }))
+	q.dir.keepFileIDs(inDoubt)
+	for _, it := range inDoubt {
+		if q.isIntact(fo.env.ctx, it) {
+			q.followUps.add(spool.WorkerRemove, []spool.ID{it.ID})
+		}
+	}
+	q.followUps.store()
+	fo.move(files, "", false)
+}
+
 // passOn moves files that the collector has refused individually to other collectors at once. A
 // file that all collectors have refused waits here for a backoff and then starts a new round. If the
 // last cause was an obstacle, the file becomes a dead letter instead, because many such files would fill the queue.
@@ -233,7 +283,7 @@ func (q *queue) requeue(ctx context.Context, items []outbox.Item, to fsm.Collect
 	if err != nil {
 		return 0, items, err
 	}
-	moved, left, err := q.env.events.move(ctx, q.dir.files, target, items, reason)
+	moved, left, err := q.env.events.move(ctx, q.dir.files, target, items, reason, q.worker.isWorker())
 	target.Return(moved...)
 	q.uploader.attach(target) // also without moved files: moves that are not durable yet appear later
 	return len(moved), left, err
@@ -280,6 +330,12 @@ func (s *standIns) startRequest() {
 	q := s.queue
 	now := time.Now()
 	cl, others := q.failover.substitutes(now)
+	if len(others) == 0 || q.failover.isInPool(cl) {
+		return
+	}
+	if cl.Mode == fsm.ModeOne && q.failover.isProcessed() { // the cluster may be a pool that has not responded yet
+		others = slices.DeleteFunc(others, func(id fsm.CollectorID) bool { return q.uploader.queueOf(q.cluster, id).worker.mayBeWorker(q) })
+	}
 	others = q.uploader.withoutFull(q.cluster, others, now)
 	if len(others) == 0 {
 		return
@@ -288,9 +344,6 @@ func (s *standIns) startRequest() {
 	id, due := s.takeDue(cl, others, period, now)
 	if len(due) == 0 {
 		return
-	}
-	if q.uploader.clusterView(q.cluster).invitesWorkers { // a restart must search for the jobs, as after a move
-		q.dir.files.RecordMoved(itemsOf(due))
 	}
 	standIn := q.uploader.queueOf(q.cluster, id)
 	r, ok := standIn.standInFor(q.dir, due, period)

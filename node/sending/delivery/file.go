@@ -33,14 +33,15 @@ type file struct {
 	blocks       bool              // the last failure blocks an ordered queue until an operator acts
 	resume       bool              // the collector may have a partial upload
 
-	doubtSince time.Time // when the file came into doubt; zero if it is not in doubt
-	duplicate  bool      // another collector may have it already
-	flagged    bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
-	hasReceipt bool      // the outbox had a stored receipt when the file was last opened
-	wasUnread  bool      // the worker that issued the stored receipt has given the file back unread
-	lookedUp   bool      // a lookup has asked for the file
-	standIn    standInState
-	patch      patchState
+	doubtSince   time.Time // when the file came into doubt; zero if it is not in doubt
+	duplicate    bool      // another collector may have it already
+	flagged      bool      // its last offer was flagged as a possible duplicate, here or by an earlier hop
+	hasReceipt   bool      // the outbox had a stored receipt when the file was last opened
+	wasUnread    bool      // the worker that issued the stored receipt has given the file back unread
+	neverExpires bool      // the file is older than Config.MaxAge, but has had a receipt
+	lookedUp     bool      // a lookup has asked for the file
+	standIn      standInState
+	patch        patchState
 
 	pin      *pin // of its run, or nil
 	isPinned bool // pin counts its upload

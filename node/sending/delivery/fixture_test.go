@@ -247,6 +247,7 @@ func (b *fixture) queues() []QueueStatus {
 // newIdleQueue returns a queue for a healthy collector, whose loop does not run.
 func newIdleQueue() *queue {
 	u := &Uploader{environment: environment{cfg: Config{MaxConn: 8}, outbox: &outbox.Outbox{}}}
+	u.router.pools = map[fsm.ClusterName]*pool{}
 	u.period.Store(&sendPeriod{})
 	q := newQueue(&u.environment, u, "c", "a", spool.Condition{})
 	q.collector.listed = true
@@ -487,6 +488,10 @@ func (l gateLink) Send(ctx context.Context, offers []link.Offer) []spool.Result 
 	}
 }
 
-func (*fakeLink) Act(context.Context, string, spool.WorkerAction, []string) (spool.WorkerReport, error) {
+func (*fakeLink) Act(context.Context, string, spool.WorkerAction, []string) ([]spool.Job, error) {
+	return nil, &link.Error{Outcome: link.Refused, Code: link.CodeNotAcknowledged}
+}
+
+func (*fakeLink) Follow(context.Context, string, spool.Follow) (spool.WorkerReport, error) {
 	return spool.WorkerReport{}, &link.Error{Outcome: link.Refused, Code: link.CodeNotAcknowledged}
 }

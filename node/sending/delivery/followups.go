@@ -13,8 +13,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// followUps has the actions that one collector has not confirmed: the restorations and removals that end moves, and the
-// discards of jobs that the sender has given up. It repeats them until the collector responds.
+// followUps has the actions that one collector has not confirmed: the removals of jobs that the sender has
+// taken back, the discards of jobs that it has given up, and the announcements of suspects. They precede the next upload.
+// A deletion is repeated until the collector no longer has the job. A job that is running there may still become a dead letter.
 //
 // The deletions are stored if the collector does not respond, so they outlast a restart and the collector's entry in the
 // table. A collector needs its ledger rows to find the files, so it gets no watermarks while it has follow-ups.
@@ -23,14 +24,14 @@ type followUps struct {
 	queue *queue        // of the collector; its methods take queue.mu, so mu must not be held
 	wake  chan struct{} // capacity 1: the collector may respond now
 
-	sending longlock.Mutex // held while follow-ups are sent, so that none is in flight twice
 	storing longlock.Mutex // held while the stored deletions are read or written
 
-	mu        sync.Mutex                      // guards the fields below; acquired after worker.mu
+	mu        sync.Mutex                      // guards the fields below; acquired after pool.mu
 	pending   map[spool.ID]spool.WorkerAction // by the ids under which the collector knows the files
 	isLoaded  bool                            // pending has the stored deletions
 	isChanged bool                            // pending may differ from the stored deletions
 	isLooping bool
+	isStalled bool // the last attempt has left some follow-ups, and the collector has not returned since
 }
 
 // storedDeletions is the format of [outbox.Outbox.RecordDeletions].
@@ -62,15 +63,30 @@ func (fu *followUps) add(action spool.WorkerAction, ids []spool.ID) {
 	}
 	for _, id := range ids {
 		fu.pending[id] = action
-		fu.isChanged = true
+		fu.isChanged = fu.isChanged || action != spool.JobIsolate
 	}
 	fu.startLocked()
+}
+
+// isolate announces a job that must run alone. Only a cache acts on that, but a new worker has not said yet whether it is one.
+func (fu *followUps) isolate(id spool.ID) {
+	fu.add(spool.JobIsolate, []spool.ID{id})
+	fu.resume()
+}
+
+// goFirst reports whether uploads must wait for the follow-ups. A returning collector may have an old job with the name of
+// a new one.
+func (fu *followUps) goFirst() bool {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	return fu.isLooping && !fu.isStalled && fu.isPendingLocked()
 }
 
 // resume makes the follow-ups due, because the collector has responded or has entered the table.
 func (fu *followUps) resume() {
 	fu.mu.Lock()
 	defer fu.mu.Unlock()
+	fu.isStalled = false
 	fu.startLocked()
 	if fu.isLooping {
 		await.Signal(fu.wake)
@@ -80,23 +96,8 @@ func (fu *followUps) resume() {
 func (fu *followUps) startLocked() {
 	if !fu.isLooping && fu.isPendingLocked() && fu.env.ctx.Err() == nil {
 		fu.isLooping = true
+		fu.isStalled = false
 		fu.env.spawn(fu.loop)
-	}
-}
-
-// keepOffered cancels the deletion of the files that a request offers to the collector again. The collector will repeat
-// their receipts, so its copies are needed.
-func (fu *followUps) keepOffered(r *request) {
-	fu.mu.Lock()
-	defer fu.mu.Unlock()
-	if len(fu.pending) == 0 {
-		return
-	}
-	for _, f := range r.Files {
-		if id := r.idOf(f); fu.pending[id] != "" {
-			fu.pending[id] = spool.WorkerRestore
-			fu.isChanged = true
-		}
 	}
 }
 
@@ -114,11 +115,21 @@ func (fu *followUps) loop() {
 			fu.store() // the request may take long to fail
 		}
 		fu.flush()
-		fu.queue.uploader.wakeBalancerIfAny(fu.queue.cluster)
-		if fu.isPending() && !await.SleepOrWake(fu.env.ctx, backoff.Next(policy), fu.wake) {
+		isStalled := fu.endAttempt()
+		await.Signal(fu.queue.wake)
+		fu.queue.worker.pool.signal()
+		if isStalled && !await.SleepOrWake(fu.env.ctx, backoff.Next(policy), fu.wake) {
 			return
 		}
 	}
+}
+
+// endAttempt sets and returns isStalled.
+func (fu *followUps) endAttempt() bool {
+	fu.mu.Lock()
+	defer fu.mu.Unlock()
+	fu.isStalled = fu.isPendingLocked()
+	return fu.isStalled
 }
 
 // continues ends the loop unless it has work. A collector that enters the table meanwhile has signalled wake.
@@ -135,10 +146,8 @@ func (fu *followUps) continues() bool {
 	return fu.isLooping
 }
 
-// flush sends follow-ups until none is left or a request fails.
+// flush sends follow-ups until none is left, a request fails, or a job is still running.
 func (fu *followUps) flush() {
-	fu.sending.Lock()
-	defer fu.sending.Unlock()
 	defer fu.store()
 	fu.load()
 	for {
@@ -148,27 +157,57 @@ func (fu *followUps) flush() {
 		if len(ids) == 0 || !target.listed {
 			return
 		}
-		if isOver := fu.send(action, ids); !isOver {
+		over := fu.send(action, ids)
+		fu.end(action, over)
+		if len(over) < len(ids) {
 			return
 		}
-		fu.end(action, ids)
 	}
 }
 
-// send reports whether the collector has applied an action, or never will.
-func (fu *followUps) send(action spool.WorkerAction, ids []spool.ID) (isOver bool) {
-	if action != spool.JobDiscard {
-		_, err := fu.queue.worker.act(action, keysOf(ids))
-		// An inbox that is no worker any more has restored its withdrawn files by itself.
-		return err == nil || link.ErrorOf(err).Code == link.CodeNotAcknowledged
+// send returns the files to which the collector has applied an action, or never will.
+func (fu *followUps) send(action spool.WorkerAction, ids []spool.ID) (over []spool.ID) {
+	if action == spool.WorkerRemove {
+		return fu.remove(ids)
 	}
 	at := newJobsAt(fu.queue)
-	at.act(fu.env.ctx, action, ids)
-	if at.hasDeclined() {
+	reports := at.act(fu.env.ctx, action, ids)
+	switch {
+	case action == spool.JobIsolate: // the upload reports a collector that fails
+		return ids
+	case at.hasDeclined():
 		fu.env.cfg.Logger.Warn("an inbox may keep files that were cancelled, removed or retried elsewhere", "files", len(ids),
 			"cause", at.problem(), "remedy", "delete the files and their dead letters there")
+		return ids
 	}
-	return at.failure == nil || at.hasDeclined()
+	for i, report := range reports {
+		if !mayStillFail(report.State) {
+			over = append(over, ids[i])
+		}
+	}
+	return over
+}
+
+// remove is send for [spool.WorkerRemove], which leaves the dead letters of a lasting worker.
+func (fu *followUps) remove(ids []spool.ID) (over []spool.ID) {
+	states, err := fu.queue.worker.order(spool.WorkerRemove, ids)
+	if err != nil && link.ErrorOf(err).Code == link.CodeNotAcknowledged {
+		return ids
+	}
+	var failed []spool.ID
+	for i, p := range states {
+		if p.State == spool.ProcessingFailed {
+			failed = append(failed, ids[i])
+		} else if !mayStillFail(p.State) {
+			over = append(over, ids[i])
+		}
+	}
+	return append(over, fu.send(spool.JobDiscard, failed)...)
+}
+
+// mayStillFail reports whether a job is unfinished at its worker.
+func mayStillFail(s spool.ProcessingState) bool {
+	return s == spool.ProcessingPending || s == spool.ProcessingRunning || s == spool.ProcessingOutputPending
 }
 
 // next returns the follow-ups for one request. A pause or a send window holds back all but an operator's discards.
@@ -272,7 +311,7 @@ func (fu *followUps) takeChange() (text []byte, isChanged bool) {
 	fu.isChanged = false
 	stored := storedDeletions{Version: deletionsVersion, Keys: map[spool.WorkerAction][]string{}}
 	for id, action := range fu.pending {
-		if action != spool.WorkerRestore {
+		if action != spool.JobIsolate {
 			stored.Keys[action] = append(stored.Keys[action], id.String())
 		}
 	}

@@ -99,25 +99,6 @@ func (r *recorder) delivered(req *request, now time.Time) {
 	r.history.Record(events)
 }
 
-// movedBetweenWorkers records the files of a move's request that have a receipt.
-func (r *recorder) movedBetweenWorkers(m *move, req *request, now time.Time) {
-	var items []outbox.Item
-	for i, f := range req.Files {
-		if req.results[i].Err == nil {
-			items = append(items, f.item)
-		}
-	}
-	r.record(history.Moved, m.batch.holder.to.name, items, func(i int, e *history.Event) {
-		e.At = now
-		e.FormerID = m.queue.idAt(m.batch.holder.to, items[i].ID).String()
-		e.ID = m.queue.idAt(m.taker.queue, items[i].ID).String()
-		e.To = m.taker.queue.name
-		e.Reason = m.reason()
-		e.Worker = true
-	})
-	r.delivered(req, now)
-}
-
 // outcomes counts and records the new states of retained files. Like delivered, it waits for the history. A file that
 // is pending again, because its dead letter is retried, gets no event.
 func (r *recorder) outcomes(query *query, changes []stateChange) {
@@ -156,7 +137,7 @@ func (r *recorder) outcomes(query *query, changes []stateChange) {
 // move is [outbox.Queue.Move], and records each file that has left. The history needs a file's former id to end
 // its deliveries from that queue. The file of a trial is still a dead letter in the history.
 func (r *recorder) move(
-	ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string,
+	ctx context.Context, from, to *outbox.Queue, items []outbox.Item, reason string, isFromWorker bool,
 ) (moved, left []outbox.Item, err error) {
 	recorded := withoutTrials(items)
 	moved, left, err = from.Move(ctx, items, to)
@@ -174,6 +155,7 @@ func (r *recorder) move(
 		}
 		e.To = to.Name()
 		e.Reason = reason
+		e.Worker = isFromWorker
 	})
 	return moved, left, err
 }

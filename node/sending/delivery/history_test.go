@@ -80,12 +80,12 @@ func TestNoDeliveryStaysPendingAfterItsFileHasLeftTheCollector(t *testing.T) {
 			b.advance(time.Minute)
 			only(b, "b")
 		}, "c@a: delivered c@b, c@b: processed c@b"},
-		{"dead letter at the sender", func(b *retainFixture) {
+		{"max_age, which spares a delivered file", func(b *retainFixture) {
 			only(b, "b")
 			b.change("a", func(in *fakeInbox) { in.down = true })
 			b.cfg.MaxAge = time.Second
 			restart(b, "a")
-		}, "c@a: delivered c@b, c@b: set-aside c@a"},
+		}, "c@a: delivered c@b, c@b: pending"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			collectors := []string{"a", "b", "d"}

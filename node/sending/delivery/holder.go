@@ -27,7 +27,7 @@ type holder struct {
 	holding
 	target queryTarget
 
-	moving    int       // files that a move or an operator has reserved
+	moving    int       // files that a recall or an operator has reserved
 	querying  bool      // a query is in flight, or the files that it has finished are being removed
 	round     uint32    // counts the rounds of queries; see query.go
 	queryAt   time.Time // when the next query is due
@@ -42,16 +42,17 @@ type holder struct {
 
 // holding is the part of a holder that is lost when the queue forgets the receipts.
 type holding struct {
-	files   []*retainedFile // oldest first
-	bytes   int64
-	failed  int // files in the state failed
-	settled int // the failed files that are not asked for any more
-	behind  int // files in a final state; only an ordered queue keeps them
+	files       []*retainedFile // oldest first
+	bytes       int64
+	failed      int // files in the state failed
+	settled     int // the failed files that are not asked for any more
+	failedLater int // the other failed files whose results have failed at a later stage
+	behind      int // files in a final state; only an ordered queue keeps them
 
-	unstored    unstored
-	immovable   immovable
-	failedMoves failedMoves
-	rechecks    rechecks
+	laterStages map[string]int // the failed files by [job.Job.LaterStage], if they have one
+
+	unstored  unstored
+	immovable immovable
 
 	query    *query          // the query whose response is awaited, or nil
 	changed  []*retainedFile // the files whose state the last query has changed, oldest first
@@ -69,10 +70,7 @@ type retainedFile struct {
 	current unique.Handle[job.Job] // zero for a new job before the first response
 	round   uint32                 // the last round that has asked for the file or must not
 
-	isReserved bool // a move or an operator has reserved the file, so responses about it are ignored
-	binding    binding
-	travels    travels
-	stalls     *stalls // nil unless the file has moved while it was stalled, or for its retry
+	isReserved bool // a recall or an operator has reserved the file, so responses about it are ignored
 }
 
 func newRetainedFiles(retained []outbox.RetainedFile) []*retainedFile {
@@ -95,7 +93,7 @@ func (f *retainedFile) state() spool.Processing { return f.job().Processing() }
 
 // assign sets the job of a file that no holder lists yet.
 func (f *retainedFile) assign(j job.Job) {
-	if j.Record != (job.Record{}) {
+	if j != (job.Job{}) {
 		f.current = unique.Make(j.Assign())
 	}
 }
@@ -108,7 +106,7 @@ type queryTarget struct {
 	node           string
 	listed, paused bool
 	isWorker       bool
-	isLimited      bool // it is a worker with max_unfinished
+	isFollowed     bool // see worker.isFollowed
 	isDraining     bool
 	failsOver      bool // a worker's files go to the other workers when it is lost
 	returns        int  // see collector.returns
@@ -124,7 +122,7 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 		h.quickRetries = retriesAfterReturn
 		h.backoff.Reset()
 	}
-	if t.isLimited && t.isDraining && !h.target.isDraining {
+	if t.isWorker && t.isDraining && !h.target.isDraining {
 		h.queryAt = now
 	}
 	h.target = t
@@ -136,6 +134,23 @@ func (h *holder) setTarget(t queryTarget, now time.Time) {
 		h.distrust = causeUnlisted
 	}
 }
+
+// hasLeft reports whether the collector is a worker that has left the table, and whose files may go to other workers.
+func (t queryTarget) hasLeft() bool { return t.isWorker && t.failsOver && !t.listed }
+
+// isDeparted reports whether the pool takes the holder's files back. Its failed files stay, so that an operator can list
+// and retry them.
+func (h *holder) isDeparted() bool {
+	return h.target.hasLeft() && !slices.ContainsFunc(h.files, (*retainedFile).Fixed)
+}
+
+// keepsFailure reports whether the sender's record of a failed job outlasts the worker's inbox.
+func (h *holder) keepsFailure(f *retainedFile) bool {
+	return h.target.isWorker && !f.Fixed() && !h.env.outbox.Ordered() && f.job().StaysFailed()
+}
+
+// isFollowed reports whether the pool asks for the holder's files.
+func (h *holder) isFollowed() bool { return h.target.isFollowed && !h.isStandIn }
 
 // isLiveStandIn reports whether the holder is a stand-in that is in the table and responds to queries.
 func (h *holder) isLiveStandIn() bool {
@@ -202,16 +217,6 @@ func (h *holder) add(files []*retainedFile, now time.Time) {
 	}
 }
 
-// remove removes a pending file that has moved to another holder.
-func (h *holder) remove(f *retainedFile) {
-	i, _ := h.search(h.idOf(f))
-	h.files = slices.Delete(h.files, i, i+1)
-	h.bytes -= f.Size()
-	if len(h.files) == 0 { // no query would end the report of a failure
-		h.clear()
-	}
-}
-
 // removeAll removes pending or failed files, which must be sorted. It moves each other file at most once.
 func (h *holder) removeAll(files []*retainedFile) {
 	at := make([]int, 0, len(files)+1)
@@ -239,9 +244,6 @@ func (h *holder) setState(f *retainedFile, p spool.Processing) { h.setJob(f, f.j
 // setJob changes the job of a file that is not in a final state.
 func (h *holder) setJob(f *retainedFile, j job.Job) {
 	hadFailed := f.job().State == job.Failed
-	if hadFailed {
-		f.binding = unbound // an operator may have returned the dead letter to the inbox
-	}
 	h.count(f.job(), -1)
 	f.current = unique.Make(j)
 	h.count(j, 1)
@@ -258,8 +260,16 @@ func (h *holder) count(j job.Job, n int) {
 	case job.Done, job.Cancelled:
 		h.behind += n
 	}
+	if stage := j.LaterStage(); stage != "" {
+		if h.laterStages == nil {
+			h.laterStages = map[string]int{}
+		}
+		h.laterStages[stage] += n
+	}
 	if j.IsSettled {
 		h.settled += n
+	} else if j.State == job.Failed && spool.IsLaterFailure(j.Reason) {
+		h.failedLater += n
 	}
 }
 

@@ -3,11 +3,9 @@ package delivery
 import (
 	"cmp"
 	"encoding/json"
-	"math/rand/v2"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/job"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -17,7 +15,7 @@ import (
 // A query only says whether a job has ended. This file asks a worker for the rest, stores the job's record, and does
 // what the job's new state requires.
 
-// retryLead is how long before its retry a job may move to another worker. The move must precede the retry.
+// retryLead is how long before its retry a job may go to another worker. The recall must precede the retry.
 const retryLead = 5 * time.Second
 
 // examine asks a worker for the details that the states in its response leave open, and stores the changes. It precedes
@@ -49,6 +47,24 @@ func (q *queue) examine(qu *query, states []spool.Processing) map[*retainedFile]
 	return byFile
 }
 
+// recordRetriesThere numbers the failed jobs that their holder has forgotten. An operator has retried them there, so their
+// next upload is a new run.
+func (q *queue) recordRetriesThere(qu *query, states []spool.Processing) {
+	var unknown []*retainedFile
+	for i, p := range states {
+		if p.State == spool.ProcessingUnknown {
+			unknown = append(unknown, qu.files[i])
+		}
+	}
+	isRetried := func(f *retainedFile) bool { return f.job().State == job.Failed && !qu.holder.keepsFailure(f) }
+	for _, b := range q.selectAmong(qu.holder, unknown, isRetried) {
+		if err := b.recordRetries(b.files); err != nil && !q.env.stopped(err) {
+			q.env.cfg.Logger.Warn("cannot record a retry, so its results may mix with those of the failed run", "queue", q.name,
+				"err", err, "remedy", diskRemedy(q.env.outbox))
+		}
+	}
+}
+
 func progressAction(load spool.Load) spool.WorkerAction {
 	if load.IsCache() {
 		return spool.JobProgress
@@ -64,10 +80,17 @@ func (q *queue) selectUnclear(qu *query, states []spool.Processing, load spool.L
 	for i, f := range qu.files {
 		j := f.job()
 		isRetriedThere := j.State == job.Failed && states[i].State == spool.ProcessingPending
-		if !f.isReserved && (isRetriedThere || j.NeedsProgress(states[i], load)) {
-			b.files = append(b.files, f)
-			changes = append(changes, jobChange{file: f, from: j, to: j.Report(states[i])})
+		c := jobChange{file: f, from: j, to: j.Report(states[i])}
+		switch {
+		case f.isReserved:
+			continue
+		case states[i].State == spool.ProcessingUnknown && qu.holder.keepsFailure(f):
+			c.to = j.Orphan()
+		case !isRetriedThere && !j.NeedsProgress(states[i], load):
+			continue
 		}
+		b.files = append(b.files, f)
+		changes = append(changes, c)
 	}
 	return b, changes
 }
@@ -87,7 +110,7 @@ func (q *queue) followJobs(qu *query) {
 		case c.report.RetryIn > retryLead:
 			q.queryBy(h.to, time.Now().Add(c.report.RetryIn-retryLead+time.Second))
 		default:
-			q.moveRetry(h.to.worker, f)
+			h.to.worker.recallForRetry(q, f, c.to)
 		}
 	}
 }
@@ -128,51 +151,6 @@ func (b *jobBatch) dropEnded(at *jobsAt) {
 	}
 	at.discard(q.env.ctx, b.idsOf(failed))
 	_, _ = b.drop(q.env.ctx, append(ended, failed...)) // a file that stays is sent again, and is still cancelled
-}
-
-// moveRetry moves a job that awaits its retry to a worker with a free slot, unless the job has failed there too.
-func (q *queue) moveRetry(donor *worker, f *retainedFile) {
-	cl := q.uploader.clusterView(q.cluster)
-	if !cl.isModeOne {
-		return
-	}
-	now := time.Now()
-	plan := movePlan{
-		donor: donor,
-		from:  donor.view(now).Worker,
-		reach: balance.Retries,
-		why:   "an attempt has failed, and another worker has a free slot",
-		only:  f,
-	}
-	plan.from.Retrying = max(1, plan.from.Retrying)
-	for _, i := range rand.Perm(len(cl.listed)) {
-		taker := cl.listed[i].worker
-		v := taker.view(now)
-		isFree := v.isCurrent && v.State == balance.Working && v.FreeSlots() > 0
-		if taker == donor || !isFree || !v.mayTake {
-			continue
-		}
-		plan.taker = taker
-		plan.to = v.Worker
-		if m := q.reserveMove(plan, 1); m != nil {
-			m.start(cl.failoverAfter, func() {})
-			return
-		}
-	}
-}
-
-// isolateSuspects announces the jobs of a request that must run alone. Only a cache acts on that, but a new
-// worker has not said yet whether it is one.
-func (r *request) isolateSuspects() {
-	var ids []spool.ID
-	for _, f := range r.Files {
-		if f.job.IsSuspect() {
-			ids = append(ids, r.idOf(f))
-		}
-	}
-	if len(ids) > 0 {
-		newJobsAt(r.to).act(r.env.ctx, spool.JobIsolate, ids) // the upload reports a collector that fails
-	}
 }
 
 // jobRecord is the format of [outbox.Queue.RecordJobs]. A job gets one when it fails, is cancelled while it runs, or
@@ -229,6 +207,9 @@ func (b *jobBatch) recordJobs(changes []jobChange) error {
 		}
 		if c.to.State == job.Failed {
 			r.Failure = new(failureOf(c.to, c.report))
+		}
+		if isOrphan := c.from.State == job.Failed && c.to.IsSettled && c.report.Failure.Code == ""; isOrphan {
+			r.Failure = cmp.Or(b.holder.from.jobRecordOf(it).Failure, r.Failure)
 		}
 		text, _ := json.Marshal(r) // its fields always encode
 		records = append(records, outbox.JobRecord{Item: it, Text: text})

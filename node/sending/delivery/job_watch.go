@@ -206,7 +206,7 @@ func (s *failureSearch) amongUnfinished(ctx context.Context, isFullRound bool) F
 	all := slices.DeleteFunc(s.uploader.selectUnfinished(spool.MaxJobs), func(at *jobsAt) bool {
 		load := at.collector.worker.load()
 		showsFailures := load.Retrying > 0 || load.State == spool.ConsumerFailing
-		mayHideFailures := isFullRound && !at.target.isLimited
+		mayHideFailures := isFullRound && !at.target.isFollowed
 		return !showsFailures && !mayHideFailures
 	})
 	for _, w := range watchAll(ctx, all, failureTimeout) {

@@ -120,12 +120,12 @@ func (at *jobsAt) act(ctx context.Context, action spool.WorkerAction, ids []spoo
 		return nil
 	}
 	for part := range slices.Chunk(ids, spool.MaxJobs) {
-		report, err := at.target.link.Act(ctx, string(at.collector.cluster), action, keysOf(part))
+		reports, err := at.target.link.Act(ctx, string(at.collector.cluster), action, keysOf(part))
 		if err != nil {
 			at.failure = link.ErrorOf(err)
 			return nil
 		}
-		jobs = append(jobs, report.Jobs...)
+		jobs = append(jobs, reports...)
 	}
 	return jobs
 }
@@ -175,7 +175,7 @@ func (b *jobBatch) itemOf(f *retainedFile) outbox.Item {
 	return b.holder.from.files.ItemOf(&f.RetainedFile)
 }
 
-// reserve keeps moves, queries and operators away from the files of a batch until endReservation. It omits the files that
+// reserve keeps recalls, queries and operators away from the files of a batch until endReservation. It omits the files that
 // have left the holder or are reserved. isOwnChange says that the caller has suspended the queue.
 func (q *queue) reserve(b *jobBatch, isOwnChange bool) error {
 	q.mu.Lock()

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -51,7 +53,7 @@ func (q *queue) work() time.Duration {
 		q.checkHolders()
 		q.expire()
 		q.load()
-		q.takeBack()
+		q.failover.unassign()
 		q.lookups.start()
 		q.startProbe()    // the first file makes an overdue probe necessary
 		q.startRequests() // before reassign: one file may show that the collector has recovered
@@ -59,7 +61,7 @@ func (q *queue) work() time.Duration {
 		q.standIns.startRequest()
 	}
 	if q.worker.isWorker() || q.retention.hasWorker() {
-		q.uploader.wakeBalancer(q.cluster)
+		q.worker.pool.rouse()
 	}
 	q.wakeUnassigned()
 	return q.sleepTime(began)
@@ -104,6 +106,9 @@ func (q *queue) startProbe() {
 		defer q.mu.Unlock()
 		q.schedule.EndProbe()
 		q.collector.recordProbe(generation, err, time.Now())
+		if err == nil {
+			q.followUps.resume()
+		}
 		await.Signal(q.wake) // the probe blocked all requests, even to a new address
 	})
 }
@@ -132,7 +137,7 @@ func (q *queue) retryRemovals() { q.removeDelivered(q.env.ctx, q.dir.takeDueRemo
 // codeMaxAge is the code of dead letters that exceeded Config.MaxAge.
 const codeMaxAge = "max-age"
 
-// expire turns files older than Config.MaxAge into dead letters.
+// expire turns files into dead letters that have waited for their first delivery for Config.MaxAge.
 func (q *queue) expire() {
 	maxAge := q.env.cfg.MaxAge
 	if maxAge <= 0 {
@@ -140,18 +145,41 @@ func (q *queue) expire() {
 	}
 	now := time.Now()
 	q.mu.Lock()
-	expired := q.schedule.Remove(func(f *file, isDelayed bool) bool {
-		// A file that could not be made a dead letter waits for its delay to end.
-		return now.Sub(f.item.AgedFrom) >= maxAge && (!isDelayed || f.code != codeMaxAge)
+	old := q.schedule.Remove(func(f *file, isDelayed bool) bool {
+		awaitsDisk := isDelayed && f.code == codeMaxAge // the file could not be made a dead letter
+		return now.Sub(f.item.AgedFrom) >= maxAge && !awaitsDisk && !f.neverExpires
 	})
 	q.mu.Unlock()
-	for _, f := range expired {
+	var expired, delivered []*file
+	for _, f := range old {
+		f.neverExpires = wasDelivered(q.dir.files, f.item)
+		if f.neverExpires {
+			delivered = append(delivered, f)
+			continue
+		}
+		expired = append(expired, f)
 		if f.code != codeMaxAge {
 			f.code = codeMaxAge
 			f.reason = expiredReason(maxAge, f.reason)
 		}
 	}
+	q.mu.Lock()
+	q.schedule.Requeue(delivered)
+	q.mu.Unlock()
 	q.release(len(expired), q.dir.deadLetter(q.env.ctx, expired))
+}
+
+// wasDelivered reports whether a file has had a receipt, and was retained. It reads the disk.
+func wasDelivered(files *outbox.Queue, it outbox.Item) bool {
+	if it.Shared() && !it.Released && !files.RetainedEarlier(it) { // a stored receipt would belong to another queue
+		return false
+	}
+	src, err := files.Open(it)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = src.Close() }() // only read
+	return src.HasReceipt()
 }
 
 func expiredReason(maxAge time.Duration, lastFailure string) string {
@@ -167,13 +195,16 @@ func expiryInterval(maxAge time.Duration) time.Duration { return max(time.Second
 // load reads as many files into memory as the schedule asks for. It loads urgent files last, because
 // dequeueUrgent finds the files of earlier runs only after dequeue has scanned the directory.
 func (q *queue) load() {
-	q.loadWith(q.schedule.ToLoad, q.dir.dequeue)
+	if resumed := q.loadWith(q.schedule.ToLoad, q.dir.dequeue); resumed == 0 {
+		q.endResume()
+	}
 	if q.dir.files.HasUrgent() {
 		q.loadWith(q.schedule.UrgentToLoad, q.dir.dequeueUrgent)
 	}
 }
 
-func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Context, int) ([]outbox.Item, error)) {
+// loadWith returns the number of loaded files that are jobs at their holders.
+func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Context, int) ([]outbox.Item, error)) (resumed int) {
 	now := time.Now()
 	q.mu.Lock()
 	n := min(wanted(q.loaded), q.retention.roomLocked(q.loaded))
@@ -181,13 +212,13 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 	held := q.retention.holdsOrderLocked()
 	q.mu.Unlock()
 	if n == 0 || held || q.env.closing.Load() || now.Before(q.loadAt) {
-		return
+		return 0
 	}
-	items, err := dequeue(q.env.ctx, n)
+	all, err := dequeue(q.env.ctx, n)
 	if err != nil {
 		q.loadAt = q.dir.retryAt()
 	}
-	items, jobs := q.resumeJobs(items)
+	items, jobs := q.resumeJobs(all)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.loaded += len(items)
@@ -203,13 +234,19 @@ func (q *queue) loadWith(wanted func(loaded int) int, dequeue func(context.Conte
 		if it.Released && it.Note == nil && !it.Fixed {
 			f.doubtSince = q.retention.doubtSinceLocked(now)
 		}
-		if q.searches.isNeededLocked(it) {
+		if f.job.IsSuspect() {
+			q.followUps.isolate(it.ID)
+		}
+		if !it.Fixed && q.dir.files.MovedEarlier(it) {
 			mayHaveMoved = append(mayHaveMoved, f)
 			continue
 		}
 		q.schedule.Add(f)
 	}
-	q.searches.startLocked(mayHaveMoved, now)
+	for batch := range slices.Chunk(mayHaveMoved, link.MaxAsk) {
+		q.env.spawn(func() { q.findMoved(batch) })
+	}
+	return len(all) - len(items)
 }
 
 // startRequests starts as many requests as the schedule allows.
@@ -221,9 +258,11 @@ func (q *queue) startRequests() {
 	if !q.stateLocked().allowsRequests() || q.env.closing.Load() || q.retention.holdsOrderLocked() {
 		return
 	}
-	if now.Before(q.worker.rejectedUntil()) {
+	room, notBefore := q.worker.admission()
+	if now.Before(notBefore) || q.followUps.goFirst() {
 		return
 	}
+	q.schedule.SetRoom(room)
 	period := q.env.period.Load()
 	q.schedule.SetPath(schedule.Path(q.collector.link.Path()))
 	q.schedule.SetUrgentOnly(period.closed || q.lookups.isActiveLocked())
@@ -289,7 +328,7 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 	consider(recheckAt, ok)
 	consider(q.loadAt, q.loadAt.After(began))
 	consider(q.failover.deadlineLocked(now))
-	rejectedUntil := q.worker.rejectedUntil()
+	_, rejectedUntil := q.worker.admission()
 	consider(rejectedUntil, rejectedUntil.After(began))
 	queryAt, ok := q.retention.deadlineLocked()
 	consider(queryAt, ok && q.mayAskLocked(q.env.period.Load()))
@@ -308,7 +347,7 @@ func (q *queue) sleepTime(began time.Time) time.Duration {
 // acts as a stand-in.
 func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueDir, period *sendPeriod) *request {
 	c := &q.collector
-	r := &request{
+	return &request{
 		Request:              scheduled,
 		env:                  q.env,
 		from:                 from,
@@ -324,8 +363,6 @@ func (q *queue) newRequestLocked(scheduled schedule.Request[*file], from *queueD
 		receipts:             c.receipts,
 		hasFollowUps:         q.followUps.isPending(),
 	}
-	q.followUps.keepOffered(r)
-	return r
 }
 
 // newRequest is newRequestLocked for a caller without the mutex.

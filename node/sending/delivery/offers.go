@@ -93,13 +93,7 @@ func (r *request) completeOffer(f *file, o link.Offer, watermarks []spool.Waterm
 
 // isPossibleDuplicate reports whether a file is offered as a possible duplicate, given the reader's offer.
 func (r *request) isPossibleDuplicate(f *file, o link.Offer) bool {
-	switch {
-	case r.isMove: // the donor's copy has the flags of all earlier deliveries
-		return f.duplicate
-	case r.toStandIn: // the queue's own collector may have published the file
-		return true
-	}
-	return o.PossibleDuplicate
+	return r.toStandIn || o.PossibleDuplicate // the queue's own collector may have published a stand-in's file
 }
 
 // positionOf returns the position that the collector gets, given the reader's offer.

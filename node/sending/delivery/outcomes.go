@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -16,24 +15,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
-// Outcomes counts how the retained files of one cluster have ended since the uploader was opened. A file that fails and
-// then succeeds counts for both.
-type Outcomes struct {
-	Processed, Failed, Discarded uint64
-	Times                        spool.DeliveryTimes // from the claim of each processed file until its holder has reported it
-}
-
 // outcomeCounter counts by cluster, so that its size does not depend on the collectors. It is safe for concurrent use.
 type outcomeCounter struct {
 	mu        sync.Mutex
-	byCluster map[fsm.ClusterName]Outcomes
+	byCluster map[string]spool.Outcomes
 }
 
 // count counts the new states of a holder's files.
 func (c *outcomeCounter) count(h *holder, changes []stateChange, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sum := c.byCluster[h.to.cluster]
+	sum := c.byCluster[string(h.to.cluster)]
 	for _, change := range changes {
 		switch change.to.State {
 		case spool.ProcessingDone:
@@ -46,19 +38,19 @@ func (c *outcomeCounter) count(h *holder, changes []stateChange, now time.Time) 
 		}
 	}
 	if c.byCluster == nil {
-		c.byCluster = map[fsm.ClusterName]Outcomes{}
+		c.byCluster = map[string]spool.Outcomes{}
 	}
-	c.byCluster[h.to.cluster] = sum
+	c.byCluster[string(h.to.cluster)] = sum
 }
 
-func (c *outcomeCounter) snapshot() map[fsm.ClusterName]Outcomes {
+func (c *outcomeCounter) snapshot() map[string]spool.Outcomes {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.byCluster)
 }
 
 // Outcomes returns the outcomes of each cluster that has been asked for any.
-func (u *Uploader) Outcomes() map[fsm.ClusterName]Outcomes { return u.events.ended.snapshot() }
+func (u *Uploader) Outcomes() map[string]spool.Outcomes { return u.events.ended.snapshot() }
 
 const (
 	// The longest pauses between two rounds of queries while an operator waits.
@@ -179,7 +171,7 @@ func (f *Follower) State() Following {
 		}
 	}
 	switch {
-	case f.uploader.cfg.MaxAge > 0, f.isAsked && !reportsAny && !hasRetained:
+	case f.isAsked && !reportsAny && !hasRetained:
 		s.Reporting = ReportingNone
 	case reportsAny, hasRetained, finished > 0, invitesWorkers: // the workers of a pool may all have left
 		s.Reporting = ReportingSome
@@ -282,22 +274,8 @@ func (f *Follower) findHeld(ctx context.Context) (first HeldFile) {
 
 // countOutcomes returns the number of files that were processed or discarded since the start, and of the latter alone.
 func (u *Uploader) countOutcomes() (finished, discarded uint64) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	finished = u.retirement.processed + u.retirement.discarded
-	discarded = u.retirement.discarded
-	for _, q := range u.queues {
-		processed, dropped := q.retention.outcomes()
-		finished += processed + dropped
-		discarded += dropped
-	}
-	return finished, discarded
-}
-
-func (rt *retention) outcomes() (processed, discarded uint64) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return rt.processed, rt.discarded
+	t := u.Totals()
+	return t.Processed + t.Discarded, t.Discarded
 }
 
 func heldFile(at *jobsAt, name string, age time.Duration) HeldFile {
@@ -305,7 +283,8 @@ func heldFile(at *jobsAt, name string, age time.Duration) HeldFile {
 		Name:      name,
 		Collector: at.name(),
 		Age:       age,
-		Remedy: message.Format("%s finds the result; if it has failed at the next stage, %s shows why",
-			message.Run("trace", message.Word(name)), message.RunAtCollector(at.collector.id, "dead ls").With("--workers")),
+		Remedy: message.Format("%s finds the result, and %s shows whether a later stage lacks a worker; "+
+			"if the result has arrived, start the worker's `each`, which must confirm that",
+			message.Run("trace", message.Word(name)), message.RunOnMember("jobs").With("--all")),
 	}
 }

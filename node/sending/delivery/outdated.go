@@ -223,7 +223,10 @@ func (o *outdatedJobs) endDeadLetters(ctx context.Context) error {
 	})
 	for _, d := range ended[:n] {
 		it := outbox.Item{ID: d.ID, Name: d.Name, Size: d.Size}
-		o.env.events.record(history.Removed, d.Queue, []outbox.Item{it}, func(_ int, e *history.Event) { e.Reason = reasonFailureEnded })
+		o.env.events.record(history.Removed, d.Queue, []outbox.Item{it}, func(_ int, e *history.Event) {
+			e.Reason = reasonFailureEnded
+			e.Superseded = true
+		})
 	}
 	return err
 }
@@ -278,7 +281,7 @@ func (e *environment) skipsOutdated(ctx context.Context, q *queue) (bool, error)
 // file is sent, and a sweep cancels it there.
 func (r *request) isSkipped(f *file) bool {
 	mayBeThere := f.inDoubt() || f.item.FromEarlierRun || f.item.Released
-	if mayBeThere || r.isMove || r.InOrder || f.trial != nil {
+	if mayBeThere || r.InOrder || f.trial != nil {
 		return false
 	}
 	if !r.env.outdated.isOutdated(f.item, r.from.cluster) {
@@ -298,7 +301,10 @@ func (d *queueDir) dropSkipped(ctx context.Context, files []*file) (kept []*file
 	items := itemsOf(files)
 	left, err := d.dropObsolete(ctx, items)
 	d.setFault(opDropOutdated, err)
-	d.events.record(history.Removed, d.name, without(items, left), func(_ int, e *history.Event) { e.Reason = reasonSkipped })
+	d.events.record(history.Removed, d.name, without(items, left), func(_ int, e *history.Event) {
+		e.Reason = reasonSkipped
+		e.Superseded = true
+	})
 	isLeft := idsOf(left)
 	return slices.DeleteFunc(files, func(f *file) bool { return !isLeft[f.item.ID] })
 }

@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"context"
+	"errors"
 	"math/bits"
 	"slices"
 	"time"
@@ -39,6 +40,8 @@ type query struct {
 	target   queryTarget
 	files    []*retainedFile             // oldest first
 	examined map[*retainedFile]jobChange // see queue.examine
+	// follow sends the query as a part of the pool's request to the worker. It is nil for a query of its own.
+	follow func(keys []string) ([]spool.Processing, error)
 }
 
 // stateChange is a new state of a retained file.
@@ -49,12 +52,37 @@ type stateChange struct {
 
 // startQueryLocked starts a query to a holder if one is due.
 func (q *queue) startQueryLocked(h *holder, now time.Time) {
-	if !q.mayAskLocked(q.env.period.Load()) {
+	if !q.mayAskLocked(q.env.period.Load()) || h.isFollowed() {
 		return
 	}
 	if qu := h.beginQuery(now); qu != nil {
 		q.env.spawn(func() { q.runQuery(qu) })
 	}
+}
+
+// beginHeldQuery returns the query that the pool's next request to the queue's worker includes, or nil. It also shortens
+// the hold of that request, so that the response comes when the query is due. The caller must run the query.
+func (q *queue) beginHeldQuery(maxHold time.Duration) (qu *query, hold time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.IndexFunc(q.retention.holders, func(h *holder) bool { return !h.isStandIn && len(h.files) > h.settled })
+	if i < 0 || !q.mayAskLocked(q.env.period.Load()) {
+		return nil, maxHold
+	}
+	h := q.retention.holders[i]
+	now := time.Now()
+	if len(h.changed) > 0 {
+		if qu := h.beginQuery(now); qu != nil {
+			return qu, 0
+		}
+	}
+	if !h.mayQuery() {
+		return nil, min(maxHold, minOutcomePause)
+	}
+	if pause := h.askedAt.Add(minOutcomePause).Sub(now); pause > 0 {
+		return nil, min(maxHold, pause)
+	}
+	return h.queryFor(h.sample()), min(maxHold, max(0, h.queryAt.Sub(now)))
 }
 
 // runQuery sends a query and acts on the response.
@@ -65,7 +93,7 @@ func (q *queue) runQuery(qu *query) {
 	q.mu.Lock()
 	now := time.Now()
 	changes, finished := h.applyResponse(qu, states, err, now)
-	q.retention.countOutcomesLocked(changes, now)
+	q.countOutcomesLocked(changes, now)
 	q.loaded += len(finished)
 	q.mu.Unlock()
 
@@ -87,12 +115,23 @@ func (q *queue) ask(qu *query) ([]spool.Processing, error) {
 	if err := q.dropCancelled(qu); err != nil {
 		return nil, err
 	}
-	states, err := qu.target.link.Ask(q.env.ctx, string(q.cluster), qu.keys())
+	states, err := q.send(qu)
 	if err != nil {
 		return nil, err
 	}
+	q.recordRetriesThere(qu, states)
 	qu.examined = q.examine(qu, states)
 	return states, nil
+}
+
+func (q *queue) send(qu *query) ([]spool.Processing, error) {
+	if qu.follow != nil {
+		states, err := qu.follow(qu.keys())
+		if isNoWorker := err != nil && link.ErrorOf(err).Code == link.CodeNotAcknowledged; !isNoWorker {
+			return states, err
+		}
+	}
+	return qu.target.link.Ask(q.env.ctx, string(q.cluster), qu.keys())
 }
 
 // removeFinished deletes or archives retained files. It continues while the uploader stops, as after a final receipt.
@@ -101,6 +140,7 @@ func (q *queue) removeFinished(finished []*retainedFile) {
 		files := make([]*file, len(batch))
 		for i, f := range batch {
 			files[i] = &file{item: q.dir.files.ItemOf(&f.RetainedFile), outcome: f.state().State}
+			files[i].item.IsDiscarded = files[i].outcome == spool.ProcessingDiscarded
 		}
 		q.removeDelivered(context.WithoutCancel(q.env.ctx), files)
 	}
@@ -138,6 +178,10 @@ func (h *holder) beginQuery(now time.Time) *query {
 			return nil
 		}
 	}
+	return h.queryFor(files)
+}
+
+func (h *holder) queryFor(files []*retainedFile) *query {
 	h.query = &query{holder: h, target: h.target, files: files}
 	h.querying = true
 	return h.query
@@ -148,7 +192,7 @@ func (h *holder) nextPause() time.Duration {
 	pause := h.backOff()
 	isAwaited := h.env.followers.Load() > 0 && h.failure == nil
 	switch {
-	case h.target.isLimited && h.target.isDraining && h.failure == nil && len(h.files) > h.failed:
+	case h.target.isWorker && h.target.isDraining && h.failure == nil && len(h.files) > h.failed:
 		return min(pause, drainingPause)
 	case !isAwaited:
 		return pause
@@ -171,7 +215,7 @@ func (h *holder) backOff() time.Duration {
 		return h.backoff.Next(retry.Unavailable)
 	case near && h.target.isWorker && len(h.files) > h.failed:
 		return h.backoff.Next(retry.Await) / workerQueryFactor
-	case near, h.target.isLimited && e == nil && len(h.files) > h.failed:
+	case near, h.target.isWorker && e == nil && len(h.files) > h.failed:
 		return h.backoff.Next(retry.Await)
 	}
 	return h.backoff.Next(retry.AwaitMetered)
@@ -254,6 +298,9 @@ func (h *holder) applyResponse(
 		return nil, nil
 	}
 	h.query = nil
+	if errors.Is(err, errHoldEnded) {
+		return nil, nil
+	}
 	h.askedAt = now
 	if err != nil {
 		h.recordFailure(link.ErrorOf(err), now)
@@ -296,13 +343,14 @@ func (h *holder) recordStates(qu *query, states []spool.Processing) (changes []s
 			continue
 		}
 		was := f.state()
-		if states[i].State == spool.ProcessingUnknown && !f.job().IsCancelled {
+		c, isExamined := qu.examined[f]
+		switch {
+		case isExamined && c.from == f.job():
+			h.setJob(f, c.to)
+		case states[i].State == spool.ProcessingUnknown && !f.job().IsCancelled:
 			h.distrust = causeUnknown
 			continue
-		}
-		if c, isExamined := qu.examined[f]; isExamined && c.from == f.job() {
-			h.setJob(f, c.to)
-		} else {
+		default:
 			h.setState(f, states[i])
 		}
 		is := f.state()

@@ -22,7 +22,7 @@ import (
 //
 // The queue does the locking and connects its parts: the directory holds the files, the schedule
 // decides what to send, the collector tracks health, failover gives files to other collectors,
-// retention keeps delivered files until they are processed, and the worker follows the collector's load.
+// retention keeps delivered files until they are processed, and the cluster's pool follows the collector's load.
 // The methods in this file are the queue's inputs. Those in loop.go start its work, and those in results.go end it.
 type queue struct {
 	env       *environment
@@ -32,6 +32,8 @@ type queue struct {
 	name      string        // of the directory
 	wake      chan struct{} // capacity 1: the loop has something to do
 	retired   chan struct{} // closed when the uploader has forgotten the queue
+	resumed   chan struct{} // closed when the jobs of an earlier run are retained again
+	endResume func()        // closes resumed once
 	trials    trials
 	worker    *worker
 	followUps *followUps
@@ -39,7 +41,6 @@ type queue struct {
 	// mu also guards the state of these parts. The caller holds it only for their methods that end in Locked.
 	failover *failover
 	standIns *standIns
-	searches *searches
 	lookups  *lookups
 
 	workMu longlock.Mutex // held by the loop while it works; other holders must wake the loop afterwards
@@ -79,14 +80,15 @@ func newQueue(env *environment, u *Uploader, cluster fsm.ClusterName, id fsm.Col
 		retention: retention{limit: MaxRetained, ordered: env.outbox.Ordered()},
 	}
 	q.retired = make(chan struct{})
+	q.resumed = make(chan struct{})
+	q.endResume = sync.OnceFunc(func() { close(q.resumed) })
 	q.trials.q = q
-	q.worker = &worker{env: env, queue: q}
+	q.worker = newWorker(u.poolLocked(cluster), q)
 	q.followUps = &followUps{env: env, queue: q, wake: make(chan struct{}, 1)}
 	q.failover = newFailover(q)
 	q.standIns = newStandIns(q)
 	q.retention.mu = &q.mu
 	q.lookups = newLookups(q)
-	q.searches = &searches{queue: q}
 	return q
 }
 
@@ -339,9 +341,8 @@ func (q *queue) queryTarget() queryTarget {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := &q.collector
-	isLimited := q.worker.isLimited()
-	// A limited worker that drains gives its files back and deletes them, so they cannot wait for it.
-	waitsForEver := c.failoverAfter == fsm.FailoverNever && !(isLimited && c.draining)
+	// A worker that drains gives its files back and deletes them, so they cannot wait for it.
+	waitsForEver := c.failoverAfter == fsm.FailoverNever && !c.draining
 	return queryTarget{
 		link:       c.link,
 		endpoint:   c.endpoint,
@@ -351,7 +352,7 @@ func (q *queue) queryTarget() queryTarget {
 		returns:    c.returns,
 		isWorker:   q.worker.isWorker(),
 		failsOver:  c.mode == fsm.ModeOne && !waitsForEver && !q.env.outbox.Ordered(),
-		isLimited:  isLimited,
+		isFollowed: q.worker.isFollowed(),
 		isDraining: c.draining,
 	}
 }

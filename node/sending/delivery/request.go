@@ -23,7 +23,6 @@ type request struct {
 	from      *queueDir // has the files
 	to        *queue    // the queue of the receiving collector
 	toStandIn bool      // from belongs to another queue than to
-	isMove    bool      // the files are retained already, and come from another worker
 
 	period *sendPeriod // in which the files were chosen
 	turn   patchTurn
@@ -64,9 +63,6 @@ func (r *request) begin() {
 // perform sends the files and sets one result for each. The caller must hold no lock.
 func (r *request) perform() {
 	r.turn.await(r.sendContext())
-	if r.hasFollowUps { // a returning worker may have an old job with the name of a new one
-		r.to.followUps.flush()
-	}
 	r.syncAhead()
 	r.send()
 	r.env.runs.settle(r)
@@ -88,7 +84,6 @@ func (r *request) end(now time.Time) {
 // send opens the files and sends the readable ones. It closes them before it returns, so that
 // their resources are free when the next request starts.
 func (r *request) send() {
-	r.isolateSuspects()
 	began := time.Now()
 	r.results = make([]spool.Result, len(r.Files))
 	opened := r.openAll()
@@ -130,11 +125,8 @@ func (r *request) watermarks() (watermarks []spool.Watermark) {
 	return watermarks
 }
 
-// retains reports whether the queue keeps the i-th file until it is processed. With max_age it keeps none,
-// because it would have to turn delivered files into dead letters.
-func (r *request) retains(i int) bool {
-	return r.results[i].Err == nil && r.results[i].Receipt.Retain && r.env.cfg.MaxAge <= 0
-}
+// retains reports whether the queue keeps the i-th file until it is processed.
+func (r *request) retains(i int) bool { return r.results[i].Err == nil && r.results[i].Receipt.Retain }
 
 // onlyConfirms reports whether the i-th file was sent only because the queue had forgotten its receipt, and the
 // collector still had it. Such an offer is flagged, but it has published nothing.
@@ -229,7 +221,7 @@ var errGated = errors.New("the worker waits until the sender of its job confirms
 // other files of the request would wait too.
 func (r *request) isGated(f *file) bool {
 	maySend := r.env.cfg.MaySendResult
-	if maySend == nil || r.isMove { // a result that moves has reached an inbox already
+	if maySend == nil {
 		return false
 	}
 	src, err := r.from.files.Open(f.item)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool/await"
@@ -18,9 +17,6 @@ import (
 // finish acts on the results of a request for files of this queue.
 func (q *queue) finish(r *request) {
 	r.recordTrials()
-	if r.results[0].Receipt.Load != nil { // the router must know of workers before this receipt frees capacity
-		q.uploader.wakeBalancer(q.cluster)
-	}
 	stopping := q.env.ctx.Err() != nil || r.windowClosed || r.afterUnknown()
 	t := &triage{schedule: q.schedule, now: time.Now(), took: r.took, ordered: r.InOrder, stopping: stopping}
 	if r.toStandIn {
@@ -33,8 +29,6 @@ func (q *queue) finish(r *request) {
 	q.dispose(t)
 	if r.toStandIn {
 		q.standIns.endRequest(r.to, len(t.delivered) > 0)
-	} else if len(t.delivered) > 0 && q.env.cfg.MaxAge > 0 {
-		q.settleAtWorker()
 	}
 }
 
@@ -67,9 +61,6 @@ func (q *queue) sortFromStandIn(r *request, t *triage) {
 		r.Files[0].resume = true
 	}
 	t.sortStandIn(r)
-	if q.collector.mode == fsm.ModeOne {
-		q.worker.followUpFailover(r)
-	}
 	q.retainLocked(r, t)
 }
 
@@ -91,12 +82,9 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 	q.schedule.Finish(now, r.Request, summary)
 	q.env.cfg.OpenFiles.release(r.Descriptors)
 	q.collector.recordResponse(r, now, stopping)
-	q.worker.observeReceipts(r, now)
-	q.worker.observeRejections(r, now)
+	q.worker.observeUpload(r, now)
 	for i, f := range r.Files {
-		if err := r.results[i].Err; err == nil && r.isMove {
-			q.totals.countMove(f)
-		} else if err == nil {
+		if err := r.results[i].Err; err == nil {
 			f.flagged = f.flagged && !r.onlyConfirms(i)
 			q.totals.countDelivery(f, now)
 			if r.results[i].Receipt.Superseded {

@@ -27,9 +27,8 @@ type retention struct {
 	ordered bool        // the outbox is ordered
 	holders []*holder   // only retirement removes them; empty until the queue retains its first file
 
-	forgottenAt          time.Time // when receipts were last forgotten
-	lastFinished         time.Time
-	processed, discarded uint64
+	forgottenAt  time.Time // when receipts were last forgotten
+	lastFinished time.Time
 }
 
 // The causes for which a queue forgets receipts.
@@ -103,11 +102,6 @@ func (rt *retention) roomLocked(unsent int) int {
 
 func (rt *retention) fullLocked() bool { return rt.roomLocked(0) == 0 }
 
-// hasOtherWorkerLocked reports whether a worker other than the queue's own collector is a holder.
-func (rt *retention) hasOtherWorkerLocked() bool {
-	return slices.ContainsFunc(rt.holders, func(h *holder) bool { return h.isStandIn && h.target.isWorker })
-}
-
 // lastKeyLocked returns the idempotency key of the newest retained file of an ordered queue, or "". A
 // replaced inbox rejects a request that names it, so new files cannot arrive before the lost ones.
 func (rt *retention) lastKeyLocked() string {
@@ -129,7 +123,7 @@ func (q *queue) checkHolders() {
 		q.mu.Lock()
 		h.setTarget(target, time.Now())
 		q.startQueryLocked(h, time.Now())
-		distrusted := h.distrust != "" && h.moving == 0 // the end of the move wakes the loop
+		distrusted := h.distrust != "" && h.moving == 0 // the end of the reservation wakes the loop
 		q.mu.Unlock()
 		if distrusted {
 			q.recoverFrom(h)
@@ -169,7 +163,7 @@ func (q *queue) recoverFrom(h *holder) {
 		q.loadAt = time.Now().Add(retry.Work.Delay(h.recoveries, nil))
 	}
 	repeated := h.recoveries > 1
-	files := q.retention.forgetLocked(h)
+	files := q.retention.forgetLocked(h, cause == causeUnknown)
 	q.mu.Unlock()
 	q.dir.files.Release(files)
 	if len(files) > 0 && !repeated { // the queue's condition reports a repetition
@@ -196,7 +190,7 @@ func (q *queue) forgetReceipts(s scope) (kept int) {
 	q.mu.Lock()
 	for _, h := range q.retention.holders {
 		if s.includes(h) {
-			files = append(files, q.retention.forgetLocked(h)...)
+			files = append(files, q.retention.forgetLocked(h, false)...)
 			h.recoveries = 0
 		}
 	}
@@ -224,13 +218,19 @@ func (rt *retention) countExcluded(s scope) (files, shared int) {
 	return files, shared
 }
 
-// forgetLocked empties a holder. The caller must release the returned files.
-func (rt *retention) forgetLocked(h *holder) []*outbox.RetainedFile {
-	files := make([]*outbox.RetainedFile, len(h.files))
-	for i, f := range h.files {
-		files[i] = &f.RetainedFile
-	}
+// forgetLocked empties a holder, except for the failed jobs if keepsFailures is set. The caller must release the returned files.
+func (rt *retention) forgetLocked(h *holder, keepsFailures bool) (files []*outbox.RetainedFile) {
+	all := h.files
 	h.clear()
+	for _, f := range all {
+		if !keepsFailures || !h.keepsFailure(f) {
+			files = append(files, &f.RetainedFile)
+			continue
+		}
+		h.files = append(h.files, f)
+		h.bytes += f.Size()
+		h.count(f.job(), 1)
+	}
 	if len(files) > 0 {
 		rt.forgottenAt = time.Now()
 	}
@@ -247,15 +247,15 @@ func (rt *retention) doubtSinceLocked(now time.Time) time.Time {
 }
 
 // countOutcomesLocked counts the files that a query has found processed or discarded.
-func (rt *retention) countOutcomesLocked(changes []stateChange, now time.Time) {
+func (q *queue) countOutcomesLocked(changes []stateChange, now time.Time) {
 	for _, c := range changes {
 		switch c.to.State {
 		case spool.ProcessingDone:
-			rt.processed++
-			rt.lastFinished = now
+			q.totals.Processed++
+			q.retention.lastFinished = now
 		case spool.ProcessingDiscarded:
-			rt.discarded++
-			rt.lastFinished = now
+			q.totals.Discarded++
+			q.retention.lastFinished = now
 		}
 	}
 }
@@ -263,7 +263,7 @@ func (rt *retention) countOutcomesLocked(changes []stateChange, now time.Time) {
 // deadlineLocked returns when the next query is due. ok is false if no query is scheduled.
 func (rt *retention) deadlineLocked() (first time.Time, ok bool) {
 	for _, h := range rt.holders {
-		if h.mayQuery() && (!ok || h.queryAt.Before(first)) {
+		if h.mayQuery() && !h.isFollowed() && (!ok || h.queryAt.Before(first)) {
 			first = h.queryAt
 			ok = true
 		}
@@ -312,7 +312,7 @@ func (q *queue) countEnded(covers func(*outbox.RetainedFile) bool, since time.Ti
 // A file is synced, and its receipt is stored, before it counts as retained. A collector that issues final
 // receipts causes neither step.
 func (r *request) syncAhead() {
-	if r.env.cfg.MaxAge <= 0 && r.expectsRetention() {
+	if r.expectsRetention() {
 		r.synced = true
 		r.storeErr = r.from.files.SyncContent(itemsOf(r.Files))
 	}
@@ -399,7 +399,7 @@ func (q *queue) receipts() receiptKind {
 	return q.collector.receipts
 }
 
-// unprotected returns [Retained.Unprotected] for a queue. It is empty until the collector has issued a receipt.
+// unprotected returns [Holders.Unprotected] for a queue. It is empty until the collector has issued a receipt.
 func (r *router) unprotected(q *queue) message.Text {
 	kind := q.receipts()
 	asksForRetention := func(other *queue) bool { return other.receipts() == retainingReceipt }
@@ -434,12 +434,28 @@ func (q *queue) unprotected(kind receiptKind, isHere bool, option string) messag
 		return message.Format("%s does not acknowledge processed files, unlike other inboxes of its cluster; run %s, "+
 			"or for a site run %s", name, message.AddAtCollector(q.id, setting),
 			message.RunOnMember("sites set", site).With("--collect", message.Word(setting)))
-	case q.env.cfg.MaxAge > 0:
-		return message.Of("the outbox has max_age, so it deletes each file at its receipt")
 	case isHere:
 		return message.Format("%s runs on this node, so both copies of a file are on one machine", name)
 	case q.env.isOwnAddress(q.collector.endpoint.Address):
 		return message.Format("%s runs on this machine, so both copies of a file are on one machine", name)
 	}
 	return nil
+}
+
+// countPendingFiles adds the retained files that a consumer may still finish to the counts of their holders' queues.
+func (rt *retention) countPendingFiles(counts map[*queue]int) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	for _, h := range rt.holders {
+		if pending := len(h.files) - h.failed; pending > 0 {
+			counts[h.to] += pending
+		}
+	}
+}
+
+// hasWorker reports whether one of the holders is a worker.
+func (rt *retention) hasWorker() bool {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return slices.ContainsFunc(rt.holders, func(h *holder) bool { return h.target.isWorker })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
 )
 
 // retainFixture is a fixture whose collectors acknowledge processed files.
@@ -37,9 +38,8 @@ type fakeInbox struct {
 	queryErr  error // the response to each query
 	consumes  bool  // processes each file at once
 
-	jobsCode   string        // of the error for each action for jobs
-	uploadTime time.Duration // of each request with files
-	worker     *fakeWorker   // nil unless the inbox is a worker
+	jobsCode string      // of the error for each action for jobs
+	worker   *fakeWorker // nil unless the inbox is a worker
 
 	offered []string // the names of all offers
 	retry   uint64   // of the last offer
@@ -54,7 +54,6 @@ type fakeRow struct {
 
 	isBegun     bool
 	awaitsRetry bool
-	withdrawnAt time.Time // zero unless the file is withdrawn
 }
 
 func newRetainFixture(t *testing.T, mode fsm.Mode, collectors ...string) *retainFixture {
@@ -85,7 +84,12 @@ func (b *retainFixture) change(id string, do func(*fakeInbox)) {
 
 // inbox returns a copy of a collector's counters and settings.
 func (b *retainFixture) inbox(id string) (in fakeInbox) {
-	b.change(id, func(is *fakeInbox) { in = *is })
+	b.change(id, func(is *fakeInbox) {
+		in = *is
+		if is.worker != nil {
+			in.worker = new(*is.worker)
+		}
+	})
 	return in
 }
 
@@ -160,7 +164,7 @@ type retainLink struct {
 var errInboxDown = &link.Error{Outcome: link.Refused, Code: link.CodeUnreachable, Detail: "connection refused"}
 
 func (l *retainLink) Send(_ context.Context, offers []link.Offer) (results []spool.Result) {
-	time.Sleep(time.Millisecond + l.b.inbox(l.id).uploadTime)
+	time.Sleep(time.Millisecond)
 	l.b.change(l.id, func(in *fakeInbox) {
 		for _, o := range offers {
 			if n := len(results); n > 0 && o.InOrder && results[n-1].Err != nil {
@@ -272,12 +276,31 @@ func inBubble(t *testing.T, mode fsm.Mode, collectors []string, test func(*testi
 	synctest.Test(t, func(t *testing.T) { test(t, newRetainFixture(t, mode, collectors...)) })
 }
 
-func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (report spool.WorkerReport, err error) {
-	if action.IsForJobs() { // declined by default
-		return report, failWith(link.Refused, cmp.Or(l.b.inbox(l.id).jobsCode, link.CodeNotAcknowledged))
+func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction, keys []string) (jobs []spool.Job, err error) {
+	w := l.b.inbox(l.id).worker
+	if isOffered := w != nil && (action == spool.JobWatch || action == w.offers); !isOffered {
+		return nil, failWith(link.Refused, cmp.Or(l.b.inbox(l.id).jobsCode, link.CodeNotAcknowledged))
 	}
+	l.roundTrip(func(in *fakeInbox) { jobs, err = in.watch(keys) })
+	return jobs, err
+}
+
+func (l *retainLink) Follow(ctx context.Context, _ string, f spool.Follow) (report spool.WorkerReport, err error) {
+	l.b.change(l.id, func(in *fakeInbox) { in.worker.beginFollow() })
+	defer l.b.change(l.id, func(in *fakeInbox) { in.worker.endFollow() })
+	for until := time.Now().Add(f.Hold); ; {
+		l.roundTrip(func(in *fakeInbox) { report, err = in.act(f.Order, f.Keys) })
+		if err != nil || report.Load != f.Known || !time.Now().Before(until) {
+			return report, err
+		}
+		if !await.Sleep(ctx, min(time.Until(until), 200*time.Millisecond)) {
+			return spool.WorkerReport{}, failWith(link.Refused, link.CodeUnreachable)
+		}
+	}
+}
+
+func (l *retainLink) roundTrip(do func(*fakeInbox)) {
 	time.Sleep(time.Millisecond)
-	l.b.change(l.id, func(in *fakeInbox) { report, err = in.act(action, keys) })
+	l.b.change(l.id, do)
 	time.Sleep(time.Millisecond)
-	return report, err
 }

@@ -91,7 +91,7 @@ func TestMoveLeavesTheFilesAtALiveStandIn(t *testing.T) {
 			b.advance(time.Minute)
 		}
 		b.failOverFromRemovedCollector()
-		if r := b.status("a").Retained; r.AtStandIns != 2 || r.StandIns.String() != "inbox b" {
+		if r := b.status("a").Retained; r.AtStandIns != 2 || b.status("a").Holders.StandIns.String() != "inbox b" {
 			t.Errorf("retained files %+v, want 2 at collector b", r)
 		}
 		move("", Changed{AtStandIns: 2})

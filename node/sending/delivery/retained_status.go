@@ -21,48 +21,56 @@ const (
 )
 
 // statusLocked describes the retained files. It does not set Unprotected.
-func (rt *retention) statusLocked() Retained {
-	s := Retained{LastFinished: rt.lastFinished, Processed: rt.processed, Discarded: rt.discarded}
+func (rt *retention) statusLocked() (r spool.Retained, at Holders) {
+	at.LastFinished = rt.lastFinished
+	var oldest time.Time
 	for _, h := range rt.holders {
 		if len(h.files) == 0 {
 			continue
 		}
-		s.Files += len(h.files)
-		s.Bytes += h.bytes
-		s.Failed += h.failed
-		s.Unattended += h.unattended()
-		s.Behind += h.behind
+		r.Files += len(h.files)
+		r.Bytes += h.bytes
+		r.Failed += h.failed
+		at.Unattended += h.unattended()
+		at.Behind += h.behind
+		for stage, jobs := range h.laterStages {
+			if at.FailedLater == nil {
+				at.FailedLater = map[string]int{}
+			}
+			at.FailedLater[stage] += jobs
+		}
 		files := h.from.files
-		if since := files.ItemOf(&h.files[0].RetainedFile).Since; s.Oldest.IsZero() || since.Before(s.Oldest) {
-			s.Oldest = since
-			s.Holder = h.to.id
-			s.HolderNode = h.env.nodeName(h.target.node)
+		if since := files.ItemOf(&h.files[0].RetainedFile).Since; oldest.IsZero() || since.Before(oldest) {
+			oldest = since
+			r.OldestS = max(0, time.Since(since).Seconds())
+			at.OfOldest = h.to.id
 		}
 		if h.isStandIn {
-			s.AtStandIns += len(h.files)
-			s.AtWorkers = s.AtWorkers || h.target.isWorker
-			if s.StandIns == nil {
-				s.StandIns = h.name()
+			r.AtStandIns += len(h.files)
+			r.AtWorkers = r.AtWorkers || h.target.isWorker
+			if at.StandIns == nil {
+				at.StandIns = h.name()
 			} else {
-				s.StandIns = message.Format("%s and %s", s.StandIns, h.name())
+				at.StandIns = message.Format("%s and %s", at.StandIns, h.name())
 			}
 		}
-		if h.failed > 0 && s.FailedName == "" {
+		if h.failed > 0 && r.FailedName == "" {
 			f := h.files[slices.IndexFunc(h.files, func(f *retainedFile) bool { return f.state().State == spool.ProcessingFailed })]
-			s.FailedName = files.ItemOf(&f.RetainedFile).Name
-			s.FailedReason = f.state().Reason
-			s.FailedAt = h.to.id
+			r.FailedName = files.ItemOf(&f.RetainedFile).Name
+			r.FailedReason = f.state().Reason
+			at.OfFailed = h.to.id
 		}
 	}
-	return s
+	return r, at
 }
 
-// unattended returns the number of failed files for which no collector raises an alarm.
+// unattended returns the number of failed files for which the sender raises the alarm. An inbox that is no worker reports
+// its own dead letters.
 func (h *holder) unattended() int {
-	if h.isDeparted() {
+	if h.target.isWorker || h.isDeparted() {
 		return h.failed
 	}
-	return h.settled
+	return h.settled + h.failedLater
 }
 
 // fileStatusLocked returns the status of a file. ok is false if the file is not retained.
@@ -144,7 +152,7 @@ func (h *holder) condition() spool.Condition {
 			message.Format("%s; this warning ends when the files are processed", diskRemedy(h.env.outbox)))
 		c.Since = h.unstored.since
 	case h.hasImmovable():
-		c = spool.Waiting(spool.CodeRetained, message.Format("file %s cannot move to another worker, and waits for %s: %s", h.immovable.name, h.name(), causeOfImmovable(h.immovable.failure)),
+		c = spool.Waiting(spool.CodeRetained, message.Format("file %s cannot move to another worker, and waits for %s: the sender's copy is missing or has changed", h.immovable.name, h.name()),
 			message.Format("let the consumer of %s finish the file before you retire that worker", h.name())).WithCause("immovable")
 	default:
 		return healthy
@@ -155,38 +163,32 @@ func (h *holder) condition() spool.Condition {
 // fateOfFiles says what becomes of the files while their holder does not respond.
 func (h *holder) fateOfFiles() string {
 	if h.target.isWorker && h.target.failsOver {
-		return "the files are kept, and after failover_after the other workers take them in their turn"
+		return "the files are kept, and after failover_after the other workers take them"
 	}
 	return "the files are kept, and are not sent again while it is registered"
 }
 
-// immovable describes the newest file of a holder that cannot be delivered to another worker. The consumer finishes that
-// file last, so it stands for the others.
+// immovable describes the newest file of a holder whose copy at the sender is damaged. The consumer finishes that file last,
+// so it stands for the others.
 type immovable struct {
-	id      spool.ID
-	name    string
-	failure *link.Error // nil if there is no such file
+	id   spool.ID
+	name string // "" if there is no such file
 }
 
-// causeOfImmovable explains a failure for which preventsMove is true.
-func causeOfImmovable(e *link.Error) message.Text {
-	if e.Code == link.CodeSource {
-		return message.Of("the sender's copy is missing or has changed")
-	}
-	return message.Format("the other worker has rejected it (%s)", e.Cause())
-}
-
-// recordImmovable makes the queue's condition report a file for as long as the holder has it. It takes mu.
-func (h *holder) recordImmovable(it outbox.Item, failure *link.Error) {
+// recordImmovable makes the queue's condition report a file for as long as the holder has it. It reports whether the
+// condition is new. It takes mu.
+func (h *holder) recordImmovable(it outbox.Item) (isNew bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.hasImmovable() || it.ID.Seq > h.immovable.id.Seq {
-		h.immovable = immovable{id: it.ID, name: it.Name, failure: failure}
+	isNew = !h.hasImmovable()
+	if isNew || it.ID.Seq > h.immovable.id.Seq {
+		h.immovable = immovable{id: it.ID, name: it.Name}
 	}
+	return isNew
 }
 
 func (h *holder) hasImmovable() bool {
-	if h.immovable.failure == nil {
+	if h.immovable.name == "" {
 		return false
 	}
 	_, isHeld := h.search(h.immovable.id)
@@ -238,8 +240,7 @@ func (d diagnosis) full() spool.Condition {
 func FailedRemedy(fsm.CollectorID) message.Text {
 	id := message.Choice("ID")
 	return message.Format("run %s; %s processes a file again, and %s discards the job",
-		message.Run("dead ls").With("--workers"), message.Run("dead retry", id).With("--workers"),
-		message.Run("dead rm", id).With("--workers").With("--yes"))
+		message.Run("dead ls"), message.Run("dead retry", id), message.Run("dead rm", id).With("--yes"))
 }
 
 // silentSinceLocked returns since when a worker that has unfinished files of the queue has not responded, or zero. The

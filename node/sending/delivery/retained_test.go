@@ -3,7 +3,6 @@ package delivery
 import (
 	"net/netip"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +29,7 @@ func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
 		b.wantRetained("a", 3, 0)
 		wantArchived(0)
 		s, stats := b.status("a"), b.ob.Stats()
-		if !s.Condition.OK() || s.Late != 0 || s.Retained.Bytes != 39 || time.Since(s.Retained.Oldest) < time.Hour || s.Retained.Holder != "a" {
+		if !s.Condition.OK() || s.Late != 0 || s.Retained.Bytes != 39 || s.Retained.OldestS < 3600 || s.Holders.OfOldest != "a" {
 			t.Errorf("status %+v", s)
 		}
 		if stats.Claimed != 0 || stats.Retained != 3 || !stats.Oldest.IsZero() {
@@ -42,8 +41,11 @@ func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
 		b.advance(30 * time.Second)
 		b.wantRetained("a", 2, 0)
 		wantArchived(1)
-		if r := b.status("a").Retained; r.Failed != 1 || r.FailedName != "f3" || r.FailedReason != "exit code 65" || r.Processed != 1 || r.LastFinished.IsZero() {
+		if r := b.status("a").Retained; r.Failed != 1 || r.FailedName != "f3" || r.FailedReason != "exit code 65" {
 			t.Errorf("retained files %+v", r)
+		}
+		if s := b.status("a"); s.Totals.Processed != 1 || s.Holders.LastFinished.IsZero() {
+			t.Errorf("status %+v", s)
 		}
 
 		b.consume("a", spool.ProcessingDone, "f1")
@@ -51,8 +53,8 @@ func TestFileIsRetainedUntilItIsProcessedOrDiscarded(t *testing.T) {
 		b.advance(30 * time.Second)
 		b.wantEmpty()
 		wantArchived(3)
-		if r := b.status("a").Retained; r.Files != 0 || r.Bytes != 0 || r.Failed != 0 || r.Processed != 2 || r.Discarded != 1 {
-			t.Errorf("retained files %+v", r)
+		if s := b.status("a"); s.Retained != (spool.Retained{}) || s.Totals.Processed != 2 || s.Totals.Discarded != 1 {
+			t.Errorf("status %+v", s)
 		}
 		before := b.inbox("a")
 		b.advance(24 * time.Hour)
@@ -69,7 +71,7 @@ func TestFinalReceiptCausesNoQuery(t *testing.T) {
 		b.deliver("f1")
 		b.wantEmpty()
 		b.advance(time.Hour)
-		if n, s := b.inbox("a").queries, b.status("a"); n != 0 || !reflect.DeepEqual(s.Retained, Retained{}) {
+		if n, s := b.inbox("a").queries, b.status("a"); n != 0 || s.Retained != (spool.Retained{}) {
 			t.Errorf("%d queries and status %+v", n, s.Retained)
 		}
 	})
@@ -184,7 +186,7 @@ func TestRetainedFilesOfARemovedCollectorGoToTheOthers(t *testing.T) {
 			b.advance(time.Minute)
 			b.wantPublished("b", "f1?", "f2?")
 			b.wantRetained("a", 2, 0)
-			if s := b.status("a"); s.Retained.Holder != "b" || !s.Condition.OK() {
+			if s := b.status("a"); s.Holders.OfOldest != "b" || !s.Condition.OK() {
 				t.Errorf("status %+v", s)
 			}
 			b.consume("b", spool.ProcessingDone)
@@ -255,8 +257,8 @@ func TestOrderedInboxGetsAnUnbrokenSequenceAfterItsReplacement(t *testing.T) {
 		b.deliver("f1", "f2", "f3", "f4")
 		b.consume("a", spool.ProcessingDone, "f1", "f3")
 		b.advance(time.Hour)
-		if r := b.status("a").Retained; r.Files != 3 || r.Behind != 1 || r.Processed != 2 {
-			t.Fatalf("retained files %+v, want f3 behind f2", r)
+		if s := b.status("a"); s.Retained.Files != 3 || s.Holders.Behind != 1 || s.Totals.Processed != 2 {
+			t.Fatalf("status %+v, want f3 behind f2", s)
 		}
 		b.replace("a")
 		b.change("a", func(in *fakeInbox) { in.queryErr = failWith(link.Refused, link.CodeBadStates) }) // only Relay-After can tell
@@ -371,7 +373,7 @@ func TestModeOnePrefersACollectorOnAnotherNode(t *testing.T) {
 		b.change("b", func(in *fakeInbox) { in.down = true })
 		b.deliver("while-b-is-down")
 		b.wantPublished("a", "while-b-is-down")
-		if text := b.status("a").Retained.Unprotected.String(); !strings.Contains(text, "runs on this node") {
+		if text := b.status("a").Holders.Unprotected.String(); !strings.Contains(text, "runs on this node") {
 			t.Errorf("unprotected: %q", text)
 		}
 
@@ -387,7 +389,6 @@ func TestModeOnePrefersACollectorOnAnotherNode(t *testing.T) {
 func TestUnprotectedFilesAreExplained(t *testing.T) {
 	for want, prepare := range map[string]func(*retainFixture){
 		"":                     func(*retainFixture) {},
-		"max_age":              func(b *retainFixture) { b.cfg.MaxAge = time.Hour },
 		"unlike other inboxes": func(b *retainFixture) { b.change("192.0.2.1", func(in *fakeInbox) { in.final = true }) },
 		"on this machine": func(b *retainFixture) {
 			b.cfg.OwnAddrs = func() []netip.Addr { return []netip.Addr{netip.MustParseAddr("192.0.2.1")} }
@@ -397,11 +398,8 @@ func TestUnprotectedFilesAreExplained(t *testing.T) {
 			prepare(b)
 			b.start()
 			b.deliver("f1")
-			if got := b.status("192.0.2.1").Retained.Unprotected.String(); !strings.Contains(got, want) || want == "" && got != "" {
+			if got := b.status("192.0.2.1").Holders.Unprotected.String(); !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("unprotected: %q, want %q", got, want)
-			}
-			if b.cfg.MaxAge > 0 {
-				b.wantEmpty()
 			}
 		})
 	}

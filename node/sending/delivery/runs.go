@@ -72,7 +72,7 @@ func (rr *runRouter) route(r *request, f *file, o link.Offer) (*spool.Run, error
 	switch {
 	case routes.MaySplit, cl.Mode == fsm.ModeKey: // no inbox may get all results of the run
 		return new(o.Run.Alone(o.Name)), nil
-	case f.item.Fixed, r.isMove, cl.Mode != fsm.ModeOne, rr.takesSingleFiles(cl.Name):
+	case f.item.Fixed, cl.Mode != fsm.ModeOne, rr.takesSingleFiles(cl.Name):
 		return o.Run, nil
 	case o.Run.Results == 1:
 		return o.Run, misplacedUnless(r.to.id, rr.preferred(r, f, o.Run))

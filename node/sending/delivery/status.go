@@ -49,37 +49,24 @@ type QueueStatus struct {
 	Ordered     bool      // the queue sends its files in order
 	BlockedBy   string    // the name of the first file of an ordered queue, if it cannot be delivered
 	Totals      Totals
-	Retained    Retained
+	// Retained is not part of Depth. Its Remedy and StandIns are empty, because their wording depends on the reader.
+	Retained spool.Retained
+	Holders  Holders
 }
 
-// Retained describes the files that a queue has delivered and keeps until they are processed. They are not
-// part of [QueueStatus.Depth].
-type Retained struct {
-	Files  int
-	Bytes  int64
-	Oldest time.Time // when the outbox claimed the oldest file; zero if there is none
-	// Holder is the collector that has the oldest file. It is the queue's own collector or a stand-in.
-	// HolderNode is the name of its node, if that is known.
-	Holder     fsm.CollectorID
-	HolderNode string
-	// AtStandIns is how many of the files are at other collectors after a fail-over or a move. StandIns describes those
-	// collectors, such as "inbox b on n2 and inbox c on n3".
-	AtStandIns int
-	StandIns   message.Text
-	AtWorkers  bool // a stand-in is a worker, so the files may have moved without a failure
-	// Behind is how many of the files are processed or discarded. An ordered queue keeps them until the
-	// earlier files are too.
+// Holders describes the collectors that have the retained files of a queue: its own collector, and the stand-ins.
+type Holders struct {
+	OfOldest fsm.CollectorID // has the oldest file
+	OfFailed fsm.CollectorID // has the file that [spool.Retained.FailedName] names
+	StandIns message.Text    // such as "inbox b on n2 and inbox c on n3"
+	// Behind counts the files that are processed or discarded. An ordered queue keeps them until the earlier files are too.
 	Behind int
-	Failed int // how many of the files have failed at their consumers
-	// Unattended is how many of Failed only the sender reports: the jobs of `work`, and of workers that have left.
+	// FailedLater counts the failed files whose results have failed at a later stage, by the cluster of that stage.
+	FailedLater map[string]int
+	// Unattended counts the failed files for which the sender raises the alarm: the jobs of workers, and failures at later stages.
 	Unattended int
-	// FailedName, FailedReason and FailedAt describe one of the failed files.
-	FailedName, FailedReason string
-	FailedAt                 fsm.CollectorID
-	// LastFinished is when a retained file was last reported as processed or discarded; zero if none was.
+	// LastFinished is when a file was last reported as processed or discarded; zero if none was.
 	LastFinished time.Time
-	// Processed and Discarded count the outcomes since the outbox was opened.
-	Processed, Discarded uint64
 	// Unprotected explains why files of this queue do not survive the loss of the collector's machine, although
 	// the collector acknowledges processed files. It is usually empty.
 	Unprotected message.Text
@@ -110,7 +97,7 @@ func (u *Uploader) Status() []QueueStatus {
 	for _, q := range u.queues {
 		s := q.status()
 		s.Routed = len(named) == 0 || slices.Contains(named, q.cluster)
-		s.Retained.Unprotected = u.router.unprotected(q)
+		s.Holders.Unprotected = u.router.unprotected(q)
 		if s.Code == link.CodeUnreachable && s.Depth.Files > 0 && q.worker.isWorker() {
 			s.LacksWorker = true
 		}
@@ -119,7 +106,7 @@ func (u *Uploader) Status() []QueueStatus {
 	for _, uq := range u.router.unassigned {
 		depth := uq.files.Depth()
 		condition := uq.conditionLocked(&u.router, depth)
-		isPool := u.router.Table.InvitesWorkers(uq.cluster) || u.router.balancers[uq.cluster] != nil
+		isPool := u.router.Table.InvitesWorkers(uq.cluster) || u.router.hasWorkers(uq.cluster)
 		all = append(all, QueueStatus{
 			Name:         uq.files.Name(),
 			Cluster:      uq.cluster,
@@ -197,7 +184,7 @@ func (q *queue) status() QueueStatus {
 		s.Late = max(s.Late, q.env.lateSince(since, q.resumedAt))
 		s.LacksWorker = true
 	}
-	s.Retained = q.retention.statusLocked()
+	s.Retained, s.Holders = q.retention.statusLocked()
 	d := diagnosis{q, s.Depth.Files}
 	s.Condition = d.inOrder(d.condition())
 	s.Ordered = q.env.outbox.Ordered()
@@ -301,6 +288,8 @@ type Totals struct {
 	PossibleDuplicates uint64            // delivered files that were flagged as possible duplicates
 	Superseded         uint64            // delivered files of which the inbox had a newer version
 	Moved              uint64            // delivered files that have then moved to another worker, once for each move
+	Processed          uint64            // retained files that were reported as processed
+	Discarded          uint64            // retained files that were reported as discarded
 	DeadLetters        uint64            // dead letters created; counted only for the uploader
 	Failures           map[string]uint64 // failed attempts by code
 	Times              spool.DeliveryTimes
@@ -337,13 +326,6 @@ func (t *Totals) countDelivery(f *file, now time.Time) {
 	t.Times.Add(now.Sub(f.item.Since))
 }
 
-func (t *Totals) countMove(f *file) {
-	t.Moved++
-	if f.flagged {
-		t.PossibleDuplicates++
-	}
-}
-
 // A third-party collector can return arbitrary codes, and each code becomes a metric label. Codes
 // beyond maxCodes and malformed codes are therefore counted as codeOther.
 const (
@@ -375,6 +357,8 @@ func (t *Totals) merge(other *Totals) {
 	t.PossibleDuplicates += other.PossibleDuplicates
 	t.Superseded += other.Superseded
 	t.Moved += other.Moved
+	t.Processed += other.Processed
+	t.Discarded += other.Discarded
 	t.Times.Join(other.Times)
 	for code, n := range other.Failures {
 		t.countFailure(code, n)

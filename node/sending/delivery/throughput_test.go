@@ -183,6 +183,10 @@ func TestUploaderFillsTheLink(t *testing.T) {
 	}
 }
 
-func (*linkNet) Act(context.Context, string, spool.WorkerAction, []string) (spool.WorkerReport, error) {
+func (*linkNet) Act(context.Context, string, spool.WorkerAction, []string) ([]spool.Job, error) {
+	return nil, &link.Error{Outcome: link.Refused, Code: link.CodeNotAcknowledged}
+}
+
+func (*linkNet) Follow(context.Context, string, spool.Follow) (spool.WorkerReport, error) {
 	return spool.WorkerReport{}, &link.Error{Outcome: link.Refused, Code: link.CodeNotAcknowledged}
 }

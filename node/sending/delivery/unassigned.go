@@ -22,6 +22,7 @@ type unassignedQueue struct {
 	env      *environment
 	uploader *Uploader // chooses the collectors; its methods are at the end of this file
 	cluster  fsm.ClusterName
+	pool     *pool
 	files    *outbox.Queue
 	wake     chan struct{}  // capacity 1: a collector has capacity, or the table changed
 	workMu   longlock.Mutex // held while distributing; other holders must wake loop afterwards
@@ -31,7 +32,6 @@ type unassignedQueue struct {
 	inUse    []outbox.Item
 	inUseErr error
 
-	filledAt  time.Time // since when the queue has had files, or zero; guarded by Uploader.mu
 	paused    bool      // guarded by Uploader.mu
 	resumedAt time.Time // when the last pause ended; guarded by Uploader.mu
 }
@@ -110,7 +110,11 @@ func (uq *unassignedQueue) distribute() error {
 	for uq.env.acceptsWork() {
 		q, n := uq.uploader.queueForUnassigned(uq.cluster)
 		if q == nil {
-			if d := uq.files.Depth(); d.Files > 0 || !d.AtLeast {
+			d := uq.files.Depth()
+			if d.Files > 0 {
+				uq.pool.noticeUnassigned()
+			}
+			if d.Files > 0 || !d.AtLeast {
 				return nil
 			}
 			n = 1
@@ -166,9 +170,10 @@ func (uq *unassignedQueue) expire() error {
 			return nil
 		}
 		items, err := uq.files.Dequeue(uq.env.ctx, schedule.MaxBatchFiles)
-		isOld := func(it outbox.Item) bool { return time.Since(it.AgedFrom) >= maxAge }
-		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool { return !isOld(it) })
-		uq.files.Return(slices.DeleteFunc(items, isOld)...)
+		old := slices.DeleteFunc(slices.Clone(items), func(it outbox.Item) bool {
+			return time.Since(it.AgedFrom) < maxAge || wasDelivered(uq.files, it)
+		})
+		uq.files.Return(without(items, old)...)
 		reasons := slices.Repeat([]outbox.Reason{{
 			Code:    codeMaxAge,
 			Cluster: string(uq.cluster),
@@ -201,14 +206,7 @@ func (u *Uploader) queueForUnassigned(cluster fsm.ClusterName) (q *queue, capaci
 	if !u.router.pauseOf(cluster, "").OK() {
 		return nil, 0
 	}
-	uq := u.router.unassigned[cluster]
-	files := uq.files.Len()
-	since := cmp.Or(uq.filledAt, time.Now())
-	uq.filledAt = since
-	if files == 0 {
-		uq.filledAt = time.Time{}
-	}
-	return u.router.chooseInModeOne(u.router.listed[cluster], max(1, files), since, true)
+	return u.router.chooseInModeOne(u.router.listed[cluster], max(1, u.router.unassigned[cluster].files.Len()), true)
 }
 
 // setUnassignedFault records the result of an unassigned queue's last round for the status.

@@ -21,9 +21,9 @@ import (
 // sends its files. All methods are safe for concurrent use.
 //
 // Goroutines: claimLoop claims files, trialLoop retries unwritable dead letters, and outdatedJobs ends outdated jobs.
-// Each queue and balancer runs a loop, and each request and move has its own goroutine.
+// Each queue and pool runs a loop, and each request and recall has its own goroutine.
 //
-// Lock order: the workMu of any queue, Uploader.mu, queue.mu, and then queueDir.mu, worker.mu, followUps.mu,
+// Lock order: the workMu of any queue, Uploader.mu, queue.mu, and then queueDir.mu, pool.mu, followUps.mu,
 // patcher.mu or OpenFiles.mu. Only the methods of a type and of its parts take its locks, and no goroutine holds the mu of two queues.
 // With any mu held, call only the outbox methods that never wait for the disk (such as Len, Depth and Retain), because
 // the outbox calls admit under its own lock.
@@ -54,6 +54,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 			cfg:     cfg,
 			outbox:  ob,
 			ctx:     ctx,
+			started: time.Now(),
 			reader:  newReader(),
 			patcher: newPatcher(ob.Versions(), cfg.Logger),
 			events:  &recorder{outbox: cfg.Spool, history: cfg.History, log: cfg.Logger},
@@ -67,7 +68,7 @@ func Open(cfg Config, ob *outbox.Outbox, open link.Opener, r Routes) *Uploader {
 			hasMaxAge:  cfg.MaxAge > 0,
 			ordered:    ob.Ordered(),
 			outboxKey:  ob.SpoolID().String(),
-			balancers:  map[fsm.ClusterName]*balancer{},
+			pools:      map[fsm.ClusterName]*pool{},
 		},
 	}
 	u.outdated = outdatedJobs{env: &u.environment, uploader: u, wake: make(chan struct{}, 1)}
@@ -145,6 +146,9 @@ func (u *Uploader) SetRoutes(r Routes) {
 	}
 	u.startRetiringLocked()
 	u.wakeQueuesLocked() // a queue also depends on the entries and pauses of its stand-ins
+	for _, p := range u.router.pools {
+		p.signal()
+	}
 	for _, uq := range u.router.unassigned {
 		uq.setPausedLocked(!r.pauseOf(uq.cluster, "").OK())
 		await.Signal(uq.wake)
@@ -224,6 +228,14 @@ func (u *Uploader) queueLocked(cluster fsm.ClusterName, id fsm.CollectorID) *que
 	return q
 }
 
+// poolLocked returns the pool of a cluster, creating it if needed.
+func (u *Uploader) poolLocked(cluster fsm.ClusterName) *pool {
+	if u.router.pools[cluster] == nil {
+		u.router.pools[cluster] = newPool(u, cluster)
+	}
+	return u.router.pools[cluster]
+}
+
 func (u *Uploader) wakeQueuesLocked() {
 	for _, q := range u.queues {
 		await.Signal(q.wake)
@@ -267,6 +279,7 @@ type environment struct {
 	uploads  uploads
 	outdated outdatedJobs
 	runs     runRouter
+	started  time.Time
 
 	ctx       context.Context // canceled by Close
 	wg        sync.WaitGroup
@@ -303,7 +316,7 @@ func (e *environment) unusedID() spool.ID {
 // withoutFull returns the collectors of a cluster that would not reject a file because of their limit.
 func (u *Uploader) withoutFull(cluster fsm.ClusterName, ids []fsm.CollectorID, now time.Time) []fsm.CollectorID {
 	return slices.DeleteFunc(ids, func(id fsm.CollectorID) bool {
-		v := u.queueOf(cluster, id).worker.view(now)
-		return v.isRejecting || (v.IsLimited() && v.isCurrent && v.Room() == 0)
+		_, notBefore := u.queueOf(cluster, id).worker.admission()
+		return now.Before(notBefore)
 	})
 }

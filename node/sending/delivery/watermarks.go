@@ -64,15 +64,3 @@ func (q *queue) sendWatermarks(ctx context.Context, watermarks []spool.Watermark
 		q.env.cfg.Logger.Debug("cannot send the final watermarks", "collector", q.id, "err", err)
 	}
 }
-
-// settleAtWorker sends a worker the watermarks of an empty queue that retains nothing. Until then, `leave` on the
-// worker's node assumes that the sender has copies of the files.
-func (q *queue) settleAtWorker() {
-	if !q.dir.files.Empty() || !q.worker.isWorker() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(q.env.ctx, settleTimeout)
-	defer cancel()
-	watermarks, _ := q.dir.files.Watermarks(true)
-	q.sendWatermarks(ctx, watermarks)
-}

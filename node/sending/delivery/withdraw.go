@@ -25,7 +25,7 @@ type Withdrawal struct {
 	DryRun  bool
 	Running bool                   // the running attempts are terminated
 	Selects func(outbox.Item) bool // narrows Matches, except in a dry run; may be nil, and must not block
-	// GivesUp also drops the failed files that have no receipt. [FailedFiles.GiveUp] does not know of them.
+	// GivesUp also drops the failed files that have no receipt. [FailedFiles.Remove] does not know of them.
 	GivesUp bool
 }
 
@@ -363,7 +363,7 @@ func (w *withdrawer) discardInDoubt(
 			case report.State != spool.ProcessingFailed:
 			case !w.GivesUp:
 				failed[ownIDs[i]] = true
-			case w.uploader.routes().Table.InvitesWorkers(w.Cluster):
+			default:
 				collector.followUps.add(spool.JobDiscard, ids[i:i+1])
 			}
 		}

@@ -11,13 +11,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/balance"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/await"
+	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
-)
-
-// A worker gets files for its horizon, which covers the intervals of [retry.WorkerPolling]; see package balance.
-const (
-	nearHorizon    = time.Second
-	distantHorizon = 2 * time.Minute
 )
 
 // collectorKind says whether a collector is a worker, according to its last response.
@@ -29,31 +25,42 @@ const (
 	kindOther
 )
 
-// worker follows the collector of one queue in its role as a worker: its load and its polls.
-// Every queue has one, because only a response shows whether its collector is a worker.
+// worker is what a pool knows of the collector of one queue. Every queue has one. The pool asks it for news (follow.go), and
+// takes jobs back from it (recall.go).
 type worker struct {
 	env   *environment
-	queue *queue // sends files to the worker; its methods take queue.mu, so mu must not be held
+	pool  *pool
+	queue *queue // sends files to the worker; its methods take queue.mu, so pool.mu must not be held
 
-	mu       sync.Mutex // guards the fields below; never held across I/O
-	kind     collectorKind
-	gauge    balance.Gauge
-	turn     balance.Turn
-	contact  contact
-	incoming int // files of the moves to this worker that are in flight
-	refill   refill
+	turn longlock.Mutex // held during a [spool.Follow], so that the responses arrive in sequence; taken before mu
+
+	mu         *sync.Mutex // the pool's mutex; guards the fields below
+	kind       collectorKind
+	gauge      balance.Gauge
+	contact    contact
+	recalls    recalls
+	isReleased bool // see releaseIfEmpty
+
+	rejectedUntil time.Time // after a rejection, the worker gets no files until then, or until it states room
+	rejections    retry.Backoff
 }
+
+func newWorker(p *pool, q *queue) *worker { return &worker{env: p.env, pool: p, queue: q, mu: &p.mu} }
 
 // contact records when a worker was asked, and whether it has responded.
 type contact struct {
-	isPolling   bool
-	last        time.Time     // the start of the poll in flight, or else the last response or failure
-	interval    time.Duration // from last to the next poll, before its limit is applied
-	lastReceipt time.Time
+	isFollowed bool          // the pool needs the worker's load
+	isAsking   bool          // a [spool.Follow] without an order is in flight, or awaits its turn
+	orders     int           // that await their turn
+	endHold    func()        // ends the hold of the last such request; may be nil
+	nextAt     time.Time     // no such request to a responding worker starts earlier
+	changedAt  time.Time     // when such a request last found another load
+	last       time.Time     // the end of the last request
+	interval   time.Duration // from last to the next request to any other collector, before its limit is applied
 
 	respondingSince time.Time // zero while requests fail
-	silentSince     time.Time // the start of the first request that has failed since the last response
-	lastSilence     time.Time // the start of the last such request
+	silentSince     time.Time // when the first response was due that has not come
+	lastSilence     time.Time // the same for the last such response
 	lastFailure     time.Time // the end of that request
 }
 
@@ -100,201 +107,131 @@ func (w *worker) load() spool.Load {
 	return w.gauge.Load()
 }
 
-// addFollowUps schedules an action that ends a move, unless the collector is no worker.
-func (w *worker) addFollowUps(action spool.WorkerAction, ids []spool.ID) {
+func (w *worker) currentKind() collectorKind {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(ids) > 0 && w.kind != kindOther {
-		w.queue.followUps.add(action, ids)
-	}
-}
-
-// followUpFailover schedules the removal of the files in doubt that another worker has just accepted as a stand-in.
-func (w *worker) followUpFailover(r *request) {
-	var ids []spool.ID
-	for i, f := range r.Files {
-		if r.retains(i) && r.results[i].Receipt.Load != nil {
-			ids = append(ids, f.item.ID)
-		}
-	}
-	w.addFollowUps(spool.WorkerRemove, ids)
+	return w.kind
 }
 
 // isWorker reports whether the collector's last response had a load.
-func (w *worker) isWorker() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.kind == kindWorker
-}
+func (w *worker) isWorker() bool { return w.currentKind() == kindWorker }
 
-// isSilent reports whether the last action has failed.
+// isSilent reports whether the last request has failed.
 func (w *worker) isSilent() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.contact.isSilent()
 }
 
-// observeReceipts learns from the last receipt of a request whether the collector is a worker, and its load.
-func (w *worker) observeReceipts(r *request, now time.Time) {
+// isAtLimit reports whether an offer has failed only because the worker is full.
+func isAtLimit(err error) bool { return err != nil && link.ErrorOf(err).Code == link.CodeAtLimit }
+
+// observeUpload learns from the results of a request whether the collector is a worker, its load, and whether it is full.
+func (w *worker) observeUpload(r *request, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, result := range slices.Backward(r.results) {
-		if result.Err != nil {
-			continue
+		if result.Err == nil {
+			w.observeReceiptLocked(result.Receipt.Load, now)
+			break
 		}
-		load := result.Receipt.Load
-		if load == nil {
-			w.kind = kindOther
-			return
-		}
-		isOvertaken := w.refill.isWatching && load.Finished < w.gauge.Load().Finished // by the response to a held poll
-		if !isOvertaken {
-			w.observeLocked(*load, r.link.Path().Near, now)
-		}
-		w.contact.lastReceipt = now
-		return
+	}
+	if slices.ContainsFunc(r.results, func(result spool.Result) bool { return isAtLimit(result.Err) }) {
+		w.kind = kindWorker
+		w.rejectedUntil = now.Add(w.rejections.Next(retry.Work))
+	}
+	if w.kind == kindWorker { // the router must know of workers before this request frees capacity
+		w.pool.rouse()
 	}
 }
 
-// observeLocked records the load in a response. Beyond the LAN, only a move shortens the interval between polls.
-func (w *worker) observeLocked(load spool.Load, isNear bool, now time.Time) {
+func (w *worker) observeReceiptLocked(load *spool.Load, now time.Time) {
+	w.rejections.Reset()
+	if load == nil {
+		w.kind = kindOther
+		return
+	}
+	isOvertaken := w.contact.isFollowed && load.Finished < w.gauge.Load().Finished // by the response to a held request
+	if !isOvertaken {
+		w.observeLocked(*load, now)
+	}
+}
+
+// observeLocked records the load in a response.
+func (w *worker) observeLocked(load spool.Load, now time.Time) {
 	w.kind = kindWorker
 	c := &w.contact
-	c.last = now
 	c.respondingSince = cmp.Or(c.respondingSince, now)
 	if c.isSilent() {
 		w.queue.followUps.resume()
 	}
 	c.silentSince = time.Time{}
-	w.observeRoomLocked(load)
-	if isNews := w.gauge.Observe(load, now); isNews && isNear {
-		c.interval = retry.WorkerPolling(isNear).First
+	c.interval = 0
+	if load.Room() > 0 && !w.rejectedUntil.IsZero() {
+		w.rejectedUntil = time.Time{}
+		await.Signal(w.queue.wake)
 	}
+	w.gauge.Observe(load, now)
 }
 
-// act sends an action, and records what the response says about the worker.
-func (w *worker) act(action spool.WorkerAction, keys []string) ([]spool.Processing, error) {
-	began := time.Now()
-	to := w.queue.workerFacts().link
-	report, err := to.Act(w.env.ctx, string(w.queue.cluster), action, keys)
+// observeResponse records how a request other than an upload has ended. due is when the worker had to respond at the latest.
+func (w *worker) observeResponse(load spool.Load, err error, due time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err == nil {
-		w.observeLocked(report.Load, to.Path().Near, time.Now())
-		return report.States, nil
-	}
+	now := time.Now()
 	c := &w.contact
+	c.last = now
+	if err == nil {
+		w.observeLocked(load, now)
+		return
+	}
+	if now.Before(due) {
+		due = now
+	}
 	c.respondingSince = time.Time{}
-	c.silentSince = cmp.Or(c.silentSince, began)
+	c.silentSince = cmp.Or(c.silentSince, due)
 	switch e := link.ErrorOf(err); {
 	case e.Code == link.CodeNotAcknowledged:
 		w.kind = kindOther
 	case !queryNeedsOperator(e): // a rejection is no sign that the worker is lost
-		c.lastSilence = later(c.lastSilence, began)
-		c.lastFailure = time.Now()
-	}
-	return nil, err
-}
-
-// startPoll polls the worker if that is due, and then calls done. isBusy says that a worker of the cluster has
-// unfinished files. It returns when the next poll is due, or zero if it has not scheduled one.
-func (w *worker) startPoll(isBusy bool, done func()) time.Time {
-	facts := w.queue.workerFacts()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	c := &w.contact
-	if c.isPolling || facts.isPaused {
-		return time.Time{}
-	}
-	interval, following := retry.WorkerPolling(facts.isNear).Next(c.interval, isBusy && w.kind != kindOther)
-	pause := interval
-	if hasNeverResponded := w.kind == kindUnknown && c.isSilent(); hasNeverResponded {
-		// The table lists a new inbox just before it listens, and only a connection shows that it is on the LAN.
-		pause = min(pause, max(retry.WorkerPolling(true).First, c.last.Sub(c.silentSince)))
-	}
-	if silence := max(0, c.last.Sub(c.silentSince)); w.kind == kindWorker && c.isSilent() && silence < facts.failoverAfter {
-		pause = min(pause, facts.failoverAfter-silence) // this poll decides whether the worker is lost
-	}
-	if at := c.last.Add(pause); time.Now().Before(at) {
-		return at
-	}
-	c.isPolling = true
-	c.last = time.Now()
-	c.interval = following
-	w.env.spawn(func() {
-		w.poll()
-		done()
-	})
-	return time.Time{}
-}
-
-// poll refreshes the load.
-func (w *worker) poll() {
-	_, err := w.act(spool.WorkerInspect, nil) // the queue's condition reports a collector that fails
-	if err == nil && w.load().Asking > 0 {
-		w.hurryQueries()
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.contact.isPolling = false
-	w.contact.last = time.Now()
-}
-
-// expireLoad forgets what becomes outdated while the sender does not poll.
-func (w *worker) expireLoad() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.gauge.Expire()
-	w.turn = balance.Turn{}
-	w.refill.wasFull = false
-	if !w.queue.followUps.isPending() {
-		w.contact.silentSince = time.Time{}
+		c.lastSilence = later(c.lastSilence, due)
+		c.lastFailure = now
 	}
 }
 
-// takeFinished returns the number of files that the worker has finished since the last call.
-func (w *worker) takeFinished() int {
+// admission returns how many uploads the worker would probably accept, which is 0 for any number. Before notBefore, it
+// would accept none.
+func (w *worker) admission() (room int, notBefore time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.gauge.TakeFinished()
+	if load := w.gauge.Load(); w.kind == kindWorker && load.Limit > 0 {
+		room = max(1, load.Limit-load.Unread-load.Running)
+	}
+	return room, w.rejectedUntil
 }
 
-// advanceTurn calls [balance.Turn.Advance].
-func (w *worker) advanceTurn(state balance.State, own, pool balance.Progress) balance.Delay {
+// releaseIfEmpty releases a draining cache once, when it has nothing of this outbox any more. If the
+// request fails, the worker goes after its own timeout.
+func (w *worker) releaseIfEmpty(v workerView) {
+	isEmpty := v.held+v.Unsent == 0 && !w.queue.followUps.isPending()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.turn.Advance(state, own, pool)
-}
-
-// recordStall calls [balance.Gauge.RecordStall].
-func (w *worker) recordStall() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.gauge.RecordStall()
-}
-
-// addIncoming records the start of a move to this worker, or its end with a negative number.
-func (w *worker) addIncoming(files int) {
-	facts := w.queue.workerFacts()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.incoming += files
-	w.contact.interval = retry.WorkerPolling(facts.isNear).First
+	wasReleased := w.isReleased
+	w.isReleased = isEmpty && v.IsDraining && w.gauge.Load().IsCache()
+	if w.isReleased && !wasReleased {
+		w.env.spawn(func() { newJobsAt(w.queue).act(w.env.ctx, spool.JobRelease, []spool.ID{w.env.unusedID()}) })
+	}
 }
 
 // workerView is a copy of what the sender knows about a worker.
 type workerView struct {
 	balance.Worker
-	kind         collectorKind
-	isCurrent    bool // the counts are recent
-	isHealthy    bool // see workerFacts
-	mayTake      bool // a move to the worker may start
-	hasFollowUps bool
-	isRejecting  bool // see refill.rejectedUntil
-	wasFull      bool // see refill.wasFull
-	held         int  // the unfinished files of this outbox at the worker; set by clusterView.views
+	kind      collectorKind
+	isCurrent bool // the counts are recent
+	isHealthy bool // see workerFacts
+	held      int  // the unfinished files of this outbox at the worker; set by clusterView.views
 
-	lastReceipt, respondingSince, lastSilence time.Time
+	respondingSince, lastSilence time.Time
 }
 
 func (w *worker) view(now time.Time) workerView {
@@ -303,37 +240,33 @@ func (w *worker) view(now time.Time) workerView {
 	defer w.mu.Unlock()
 	c := &w.contact
 	v := workerView{
-		Worker:          w.gauge.Worker(facts.failoverAfter),
+		Worker:          w.gauge.Worker(now, facts.failoverAfter),
 		kind:            w.kind,
 		isCurrent:       w.gauge.IsCurrent(),
 		isHealthy:       facts.isHealthy,
-		hasFollowUps:    w.queue.followUps.isPending(),
-		isRejecting:     now.Before(w.refill.rejectedUntil),
-		wasFull:         w.refill.wasFull,
-		lastReceipt:     c.lastReceipt,
 		respondingSince: c.respondingSince,
 		lastSilence:     c.lastSilence,
 	}
-	v.Unsent = facts.unsent + w.incoming
-	v.Delay = w.turn.Delay()
+	v.Unsent = facts.unsent
 	v.IsDraining = facts.isDraining
-	v.Horizon = distantHorizon
-	if facts.isNear {
-		v.Horizon = nearHorizon
-	}
-	isLate := c.isPolling && now.Sub(c.last) > 2*v.Horizon
-	if v.IsLimited() { // held polls report its load at once
-		v.Horizon = nearHorizon
+	if now.Before(w.rejectedUntil) {
+		v.Receiving = max(v.Receiving, v.Limit)
 	}
 	switch {
 	case w.kind == kindOther, facts.isPaused:
 		v.State = balance.Unsure
 	case c.isLost(facts.failoverAfter):
 		v.State = balance.Lost
-	case c.isSilent(), isLate:
+	case c.isSilent():
 		v.State = balance.Unsure
 	}
-	// A follow-up must not meet a file that has returned to the worker.
-	v.mayTake = facts.isHealthy && w.incoming == 0 && !v.hasFollowUps && !v.isRejecting
 	return v
+}
+
+// isFull reports whether the collector is a healthy worker that should get no further file.
+func (v workerView) isFull() bool { return v.kind == kindWorker && v.isHealthy && v.Room() == 0 }
+
+// awaitsRoom reports whether the queue has files for a worker that responds. Only its load shows when they may go.
+func (v workerView) awaitsRoom() bool {
+	return v.kind == kindWorker && v.Unsent > 0 && v.State != balance.Unsure && v.State != balance.Lost
 }

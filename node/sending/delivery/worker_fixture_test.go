@@ -12,12 +12,29 @@ import (
 
 // fakeWorker makes a fakeInbox a worker. Its consumer has one slot, and acts only when a test tells it to.
 type fakeWorker struct {
-	state       spool.ConsumerState
-	retrying    int                          // the count that it states
-	actions     int                          // the requests that it has accepted
-	withdrawals int                          // those of them with the action spool.WorkerWithdraw
-	restored    []string                     // the names of the files whose withdrawal has expired
-	rejects     map[spool.WorkerAction]error // the responses to these actions
+	state    spool.ConsumerState
+	retrying int                          // the count that it states
+	follows  int                          // the held requests
+	recalls  int                          // the orders to delete files
+	rejects  map[spool.WorkerAction]error // the responses to these actions
+	offers   spool.WorkerAction           // the action for jobs that it answers like JobWatch
+
+	inFlight, mostInFlight int // of the held requests
+}
+
+// beginFollow and endFollow accept the nil worker of a plain inbox.
+func (w *fakeWorker) beginFollow() {
+	if w != nil {
+		w.follows++
+		w.inFlight++
+		w.mostInFlight = max(w.mostInFlight, w.inFlight)
+	}
+}
+
+func (w *fakeWorker) endFollow() {
+	if w != nil {
+		w.inFlight = max(0, w.inFlight-1)
+	}
 }
 
 func (w *fakeWorker) fail() {
@@ -75,22 +92,12 @@ func (in *fakeInbox) addForeign(name string) {
 	in.published = append(in.published, &fakeRow{name: name, state: spool.Processing{State: spool.ProcessingPending}})
 }
 
-// restoreOverdue ends the withdrawals that the sender has not renewed.
-func (in *fakeInbox) restoreOverdue() {
-	for _, row := range in.published {
-		if row.isWithdrawn() && time.Since(row.withdrawnAt) >= spool.WithdrawalTime {
-			row.restore()
-			in.worker.restored = append(in.worker.restored, row.name)
-		}
-	}
-}
-
 // load returns nil unless the inbox is a worker.
 func (in *fakeInbox) load() *spool.Load {
 	if in.worker == nil {
 		return nil
 	}
-	load := spool.Load{Slots: 1, Retrying: in.worker.retrying, State: in.worker.state}
+	load := spool.Load{Slots: 1, Limit: 8, Retrying: in.worker.retrying, State: in.worker.state}
 	if load.State == spool.ConsumerStopped {
 		load.StoppedFor = time.Hour
 	}
@@ -100,7 +107,7 @@ func (in *fakeInbox) load() *spool.Load {
 			load.Finished++
 		case row.isBegun:
 			load.Running++
-		case !row.isWithdrawn() && !row.awaitsRetry:
+		case !row.awaitsRetry:
 			load.Unread++
 		}
 	}
@@ -116,57 +123,41 @@ func (in *fakeInbox) act(action spool.WorkerAction, keys []string) (report spool
 	case in.worker.rejects[action] != nil:
 		return report, in.worker.rejects[action]
 	}
-	in.worker.actions++
-	if action == spool.WorkerWithdraw {
-		in.worker.withdrawals++
+	if action == spool.WorkerRecall || action == spool.WorkerRecallRetries {
+		in.worker.recalls++
 	}
-	in.restoreOverdue()
 	for _, key := range keys {
-		in.apply(action, in.rows[key])
-		report.States = append(report.States, in.rows[key].exactState())
+		report.States = append(report.States, in.apply(action, in.rows[key]))
 	}
 	report.Load = *in.load()
 	return report, nil
 }
 
-// apply changes a file that is unread or withdrawn.
-func (in *fakeInbox) apply(action spool.WorkerAction, row *fakeRow) {
-	if row != nil && row.awaitsRetry && action == spool.WorkerWithdraw {
-		return
-	}
-	if row == nil || row.isBegun || row.state.State != spool.ProcessingPending {
-		return
-	}
-	switch action {
-	case spool.WorkerWithdraw, spool.WorkerWithdrawRetries:
-		row.withdrawnAt = time.Now()
-		row.flagged = row.flagged || action == spool.WorkerWithdrawRetries
-	case spool.WorkerRestore:
-		if row.isWithdrawn() {
-			row.restore()
+func (in *fakeInbox) watch(keys []string) (jobs []spool.Job, _ error) {
+	report, err := in.act(spool.JobWatch, keys)
+	for i, state := range report.States {
+		if state.State == spool.ProcessingPending && in.rows[keys[i]].isBegun && in.worker.state != spool.ConsumerStopped {
+			state.State = spool.ProcessingRunning
 		}
-	case spool.WorkerRemove:
-		delete(in.rows, row.key)
-		in.published = slices.DeleteFunc(in.published, func(other *fakeRow) bool { return other == row })
+		jobs = append(jobs, spool.Job{Processing: state})
 	}
+	return jobs, err
 }
 
-func (row *fakeRow) isWithdrawn() bool { return !row.withdrawnAt.IsZero() }
-
-func (row *fakeRow) restore() {
-	row.withdrawnAt = time.Time{}
-	row.flagged = true
-}
-
-// exactState returns the state in the response to an action. row may be nil.
-func (row *fakeRow) exactState() spool.Processing {
-	switch {
-	case row == nil:
+// apply returns the state of a file after an action. row may be nil.
+func (in *fakeInbox) apply(action spool.WorkerAction, row *fakeRow) spool.Processing {
+	if row == nil {
 		return spool.Processing{State: spool.ProcessingUnknown}
-	case row.isWithdrawn() && row.flagged:
-		return spool.Processing{State: spool.ProcessingWithdrawnInDoubt}
-	case row.isWithdrawn():
-		return spool.Processing{State: spool.ProcessingWithdrawn}
 	}
-	return row.state
+	takesRetries := action == spool.WorkerRecallRetries || action == spool.WorkerRemove
+	isTaken := takesRetries || (action == spool.WorkerRecall && !row.awaitsRetry)
+	if !isTaken || row.isBegun || row.state.State != spool.ProcessingPending {
+		return row.state
+	}
+	delete(in.rows, row.key)
+	in.published = slices.DeleteFunc(in.published, func(other *fakeRow) bool { return other == row })
+	if row.flagged || row.awaitsRetry {
+		return spool.Processing{State: spool.ProcessingRecalledInDoubt}
+	}
+	return spool.Processing{State: spool.ProcessingRecalled}
 }

@@ -22,8 +22,7 @@ func TestWorkerWithFollowUpsGetsNoWatermarks(t *testing.T) {
 		if len(watermarks()) == 0 {
 			t.Fatal("the queue has no watermark to withhold")
 		}
-		q.worker.kind = kindWorker
-		q.worker.addFollowUps(spool.WorkerRemove, []spool.ID{{Seq: 1}})
+		q.followUps.add(spool.WorkerRemove, []spool.ID{{Seq: 1}})
 		if got := watermarks(); len(got) > 0 {
 			t.Errorf("got %v, which would delete the rows of the files to remove", got)
 		}
@@ -35,7 +34,7 @@ func TestWorkerIsLostOnlyIfAnotherRespondedMeanwhile(t *testing.T) {
 	silent := workerView{Worker: balance.Worker{State: balance.Lost}, kind: kindWorker, lastSilence: failed}
 	for after, want := range map[time.Duration]balance.State{-time.Second: balance.Lost, time.Second: balance.Unsure} {
 		other := workerView{respondingSince: failed.Add(after)}
-		if got := workersForMoves([]workerView{silent, other})[0].State; got != want {
+		if got := reliableWorkers([]workerView{silent, other})[0].State; got != want {
 			t.Errorf("another worker responds %s after the last failure: got state %d, want %d", after, got, want)
 		}
 	}

@@ -39,8 +39,13 @@ func (l *relayLink) Ask(ctx context.Context, cluster string, keys []string) ([]s
 	return nil, err
 }
 
+// Follow implements link.Link.
+func (l *relayLink) Follow(ctx context.Context, cluster string, f spool.Follow) (spool.WorkerReport, error) {
+	return l.client.Follow(ctx, l.to, cluster, f)
+}
+
 // Act implements link.Link.
-func (l *relayLink) Act(ctx context.Context, cluster string, action spool.WorkerAction, keys []string) (spool.WorkerReport, error) {
+func (l *relayLink) Act(ctx context.Context, cluster string, action spool.WorkerAction, keys []string) ([]spool.Job, error) {
 	return l.client.Act(ctx, l.to, cluster, action, keys)
 }
 

@@ -39,9 +39,14 @@ func (legacyLink) Ask(context.Context, string, []string) ([]spool.Processing, er
 	return nil, transfer.ErrLegacyNotAcknowledged
 }
 
-// Act implements link.Link. It sends no request either.
-func (legacyLink) Act(context.Context, string, spool.WorkerAction, []string) (spool.WorkerReport, error) {
+// Follow implements link.Link. It sends no request either.
+func (legacyLink) Follow(context.Context, string, spool.Follow) (spool.WorkerReport, error) {
 	return spool.WorkerReport{}, transfer.ErrLegacyNotAcknowledged
+}
+
+// Act implements link.Link. It sends no request either.
+func (legacyLink) Act(context.Context, string, spool.WorkerAction, []string) ([]spool.Job, error) {
+	return nil, transfer.ErrLegacyNotAcknowledged
 }
 
 func (l legacyLink) sendOne(ctx context.Context, o link.Offer) (r spool.Result) {

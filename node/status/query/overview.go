@@ -51,6 +51,8 @@ type Config struct {
 	Viewer   display.Viewer
 	// FailedCommand describes the command of an inbox. The Reporter omits it, because any client may see its reports.
 	FailedCommand func(inbox string) httpapi.FailedCommand
+	// InvitedPools returns the invitations for workers. It may be nil.
+	InvitedPools func() []httpapi.InvitedPool
 	// MarkLate sets the field Late of the sites whose expected file is overdue. It may be nil.
 	MarkLate func([]httpapi.Site)
 	// SiteClient returns a client that reaches the site with a node id through its tunnel.

@@ -16,9 +16,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/admin"
 )
 
-// Handlers returns the handlers of the admin API for problems, spools and traces, which may query all nodes.
+// Handlers returns the handlers of the admin API for problems, spools, stages and traces, which may query all nodes.
 func (o *Overview) Handlers() admin.Handlers {
-	return admin.Handlers{"GET /v1/problems": o.serveProblems, "GET /v1/spools": o.serveSpools, "GET /v1/trace": o.serveTrace}
+	return admin.Handlers{
+		"GET /v1/problems": o.serveProblems,
+		"GET /v1/spools":   o.serveSpools,
+		"GET /v1/stages":   o.serveStages,
+		"GET /v1/trace":    o.serveTrace,
+	}
+}
+
+func (o *Overview) serveStages(w http.ResponseWriter, r *admin.Request) error {
+	timeout, err := r.JobsTimeout()
+	if err != nil {
+		return err
+	}
+	if o.cfg.IsClient {
+		return httpapi.Problemf(httpapi.ErrClientOnly, "a site knows only its own jobs; ask a member for the jobs of all nodes")
+	}
+	return admin.WriteJSON(w, o.stages(r.Context(), timeout, true))
 }
 
 func (o *Overview) serveProblems(w http.ResponseWriter, r *admin.Request) error {

@@ -12,9 +12,6 @@ import (
 // ErrAbandoned is returned for a job that its sender has ordered the worker to delete.
 var ErrAbandoned = errors.New("the sender has taken the job back")
 
-// MinDone is the least number of successful jobs that a worker remembers. It remembers at most twice as many.
-const MinDone = 1 << 15
-
 // Config configures Jobs. All fields but Logger are required, and the functions must not block.
 type Config struct {
 	// Tries is the flag --tries.
@@ -36,8 +33,6 @@ type Jobs struct {
 	jobs    map[spool.TrackingID]*job
 	runs    map[*Run]bool
 	leases  leases
-	// done and doneBefore have the successful jobs. done is nil until the runner has read its records.
-	done, doneBefore map[spool.TrackingID]bool
 }
 
 // job is one stay of a job at the worker. A new upload after a deletion begins another.
@@ -49,6 +44,7 @@ type job struct {
 
 	failure     spool.Failure // Attempts counts all attempts of the stay
 	interrupted int
+	isCancelled bool      // it begins no further run
 	retryAt     time.Time // zero unless the last attempt has failed
 }
 
@@ -98,6 +94,11 @@ func (j *Jobs) Suspect(id spool.TrackingID) {
 	j.change([]spool.TrackingID{id}, j.jobLocked, func(job *job) { job.isIsolated = true })
 }
 
+// RecordKills records how often a kill of the worker has ended a job's command. Its sender adds that up at a recall.
+func (j *Jobs) RecordKills(id spool.TrackingID, kills int) {
+	j.change([]spool.TrackingID{id}, j.jobLocked, func(job *job) { job.interrupted = kills })
+}
+
 // Renew records that a sender has just confirmed that the jobs belong to this worker.
 func (j *Jobs) Renew(ids ...spool.TrackingID) { j.change(ids, j.jobLocked, j.renewLocked) }
 
@@ -108,7 +109,10 @@ func (j *Jobs) Exempt(ids ...spool.TrackingID) {
 
 // ResetAttempts records that an operator has retried the jobs.
 func (j *Jobs) ResetAttempts(ids ...spool.TrackingID) {
-	j.change(ids, j.jobLocked, func(job *job) { job.failure = spool.Failure{} })
+	j.change(ids, j.jobLocked, func(job *job) {
+		job.failure = spool.Failure{}
+		job.isCancelled = false
+	})
 }
 
 // Abandon ends the runs and the waits of jobs, and rejects further ones until their next upload. It reports whether
@@ -122,6 +126,12 @@ func (j *Jobs) Abandon(ids ...spool.TrackingID) (isRunning bool) {
 		}
 	})
 	return isRunning
+}
+
+// Cancel lets jobs begin no further run. Their sender's order may have missed them, for example while the runner was
+// recovering them after a kill.
+func (j *Jobs) Cancel(ids ...spool.TrackingID) {
+	j.change(ids, j.jobLocked, func(job *job) { job.isCancelled = true })
 }
 
 // AbandonWaiting abandons the jobs that the runner has claimed, but whose command has not begun. It returns them.
@@ -172,19 +182,6 @@ func (j *Jobs) AddProgress(id spool.TrackingID, to *spool.Job) {
 	}
 }
 
-// LoadDone sets the jobs that have succeeded before the start.
-func (j *Jobs) LoadDone(ids []spool.TrackingID) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.done != nil { // the runner has opened the inbox again
-		return
-	}
-	j.done = map[spool.TrackingID]bool{}
-	for _, id := range ids {
-		j.addDoneLocked(id)
-	}
-}
-
 // RecordDone records that a job has succeeded, and that its results have left. It returns false for an abandoned job,
 // whose results have been dropped.
 func (j *Jobs) RecordDone(id spool.TrackingID) (isDone bool) {
@@ -194,29 +191,7 @@ func (j *Jobs) RecordDone(id spool.TrackingID) (isDone bool) {
 		return false
 	}
 	delete(j.jobs, id)
-	if j.done != nil { // otherwise LoadDone follows
-		j.addDoneLocked(id)
-	}
 	return true
-}
-
-// StateOfAbsent returns the state of a job that is neither in the inbox nor in the runner's journal. Unless the job has
-// succeeded, it has been deleted, and the inbox must forget it. Before LoadDone, every job is pending.
-func (j *Jobs) StateOfAbsent(id spool.TrackingID) spool.Processing {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.done == nil {
-		return spool.Processing{State: spool.ProcessingPending}
-	}
-	return spool.Processing{State: spool.ProcessingDone, NeedsRefill: !j.done[id] && !j.doneBefore[id]}
-}
-
-func (j *Jobs) addDoneLocked(id spool.TrackingID) {
-	if len(j.done) == MinDone {
-		j.doneBefore = j.done
-		j.done = map[spool.TrackingID]bool{}
-	}
-	j.done[id] = true
 }
 
 // change applies a change to the job that find returns for each id, and wakes all waits.

@@ -3,7 +3,6 @@ package cache
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -116,23 +115,27 @@ func TestIsolatedJobBeginsWithoutAReport(t *testing.T) {
 
 func TestRecordsDoNotAccumulate(t *testing.T) {
 	testMachine(t, func(t *testing.T, m *machine) {
-		if got := m.StateOfAbsent("0"); got.State != spool.ProcessingPending {
-			t.Errorf("before the runner's start: %+v", got)
-		}
-		m.LoadDone(nil)
-		for i := range 2*MinDone + 1 {
-			m.RecordDone(spool.TrackingID(fmt.Sprint(i)))
-		}
+		m.Upload("done")
 		m.Abandon("abandoned")
-		m.RecordDone("abandoned")
-		for id, isKnown := range map[spool.TrackingID]bool{"0": false, spool.TrackingID(fmt.Sprint(MinDone)): true, "abandoned": false} {
-			if got := m.StateOfAbsent(id); got.NeedsRefill == isKnown {
-				t.Errorf("%s: %+v", id, got)
-			}
+		if !m.RecordDone("done") || m.RecordDone("abandoned") {
+			t.Error("only a job that is not abandoned can be done")
 		}
 		synctest.Sleep(maxIdle + 2*pruneInterval)
 		if len(m.jobs) > 0 {
 			t.Errorf("%d jobs remain", len(m.jobs))
 		}
+	})
+}
+
+// The order arrives before the runner has recovered the job. The response to it, or a repeated upload, renews the lease.
+func TestCancelledJobBeginsNoRunDespiteItsLease(t *testing.T) {
+	testMachine(t, func(t *testing.T, m *machine) {
+		m.Cancel("a")
+		m.Upload("a")
+		if err := m.running("a")(t.Context()); !errors.Is(err, ErrAbandoned) {
+			t.Errorf("the run of a cancelled job gives %v", err)
+		}
+		m.Upload("a")
+		wantWait(t, "after its deletion and a new upload", 0, m.running("a"))
 	})
 }

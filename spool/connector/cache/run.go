@@ -73,6 +73,10 @@ func (r *Run) Await(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	if r.job.isCancelled {
+		r.job.isAbandoned = true
+		return ErrAbandoned
+	}
 	r.state = runBegun
 	return nil
 }

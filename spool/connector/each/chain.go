@@ -256,17 +256,21 @@ func (c *chain) updateNote(f *followed, state outputState) (isCurrent bool, err 
 	if state == outputLost {
 		return true, c.recordLoss(f, n)
 	}
-	if n.kind == noteLost { // the outbox has returned
+	hasReturned := n.kind == noteLost
+	hasRecovered := state == outputLeft && hasPlaceholder(c.store.dead, f.id, n.path) // after a retry at a later stage
+	if hasReturned || hasRecovered {
 		if err := c.store.removePlaceholder(f.id, n.path); err != nil {
 			return true, err
 		}
 	}
 	if state == outputLeft {
 		c.isLossReported = false
-		c.store.recordDone(f.id)
+		if err := c.store.recordDone(f.id); err != nil {
+			return true, err
+		}
 		return true, disk.RemoveIfExists(c.store.notes, string(f.id))
 	}
-	if n.kind == noteLost {
+	if hasReturned {
 		n.kind = noteOutput
 		if err := writeNote(c.store.notes, string(f.id), n); err != nil {
 			return true, err

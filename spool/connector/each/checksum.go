@@ -21,8 +21,8 @@ import (
 const (
 	// savedChecksumPrefix begins the name of a saved checksum: .sum.<work directory>.<file id>.<checksum>.
 	savedChecksumPrefix = ".sum."
-	// maxSummedBytes is the largest input that is read completely before its command starts.
-	// It and sampleBytes are part of a derived file id, so they must never change.
+	// maxSummedBytes is the largest input whose checksum always covers all of it. It is part of a derived file id, and
+	// sampleBytes is part of a saved checksum, so they must never change.
 	maxSummedBytes = 256 << 10
 	// sampleBytes is how much is read at each end of a larger input.
 	sampleBytes = 64 << 10

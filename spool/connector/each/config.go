@@ -97,6 +97,8 @@ type Config struct {
 	Service Service
 	// Cache is set if the runner belongs to the command work. The node in the same process has the same value.
 	Cache *cache.Jobs
+	// Syncs, if not nil, applies to Inbox, Out and ScratchParent.
+	Syncs *disk.Deferral
 	// OnStart, if set, is called once the inbox is locked and recovered.
 	OnStart func()
 	// Linger, if set, is called after the last attempt. Until it returns, the runner keeps reporting the inputs as
@@ -314,7 +316,7 @@ func (c Config) resolve() (Config, error) {
 		c.OnError = func(error) {}
 	}
 	if c.seams.open == nil {
-		c.seams.open = mount.Inherited().Open
+		c.seams.open = c.Syncs.Wrap(mount.Inherited().Open)
 	}
 	if c.Share {
 		c.seams.open = share{c.Out, c.seams.open}.openAny

@@ -27,8 +27,12 @@ type Why struct {
 	Output string `json:"output,omitempty"`
 	// Path is the inbox path of the file, if it is too long to be part of the dead letter's entry.
 	Path string `json:"path,omitempty"`
-	// IsRequested is set if the sender of a changed input is to deliver it again.
+	// IsRequested is set if the sender of a changed input is to deliver it again, or if failed outputs are to be retried.
 	IsRequested bool `json:"requested,omitempty"`
+	// IsLater is set if the command has succeeded, and an output has failed at a later stage.
+	IsLater bool `json:"later,omitempty"`
+	// Stage is the cluster at which that output has failed, if a consumer has got it.
+	Stage string `json:"stage,omitempty"`
 }
 
 // Dead is a dead letter: a file that the command could not process. The dead letter of a lost file has no content.
@@ -262,6 +266,7 @@ func (a DeadLetters) selects(id spool.ID, label string) bool {
 
 // Retry durably returns the matching dead letters to the inbox and resets their attempts. If a name
 // is taken, a number is added to it. A lost or changed file is requested from its sender instead.
+// A file whose outputs are failing becomes [spool.ResultsRetried].
 func (a DeadLetters) Retry(ctx context.Context, match func(Dead) bool) error {
 	lost := map[spool.TrackingID]Dead{}
 	var changed []Dead

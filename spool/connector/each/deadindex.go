@@ -92,7 +92,8 @@ func (l *deadListing) lacksAny(d journalDirs, ids []spool.TrackingID) (lacks boo
 		lacks = slices.ContainsFunc(ids, func(id spool.TrackingID) bool {
 			n, _ := readNote(notes, string(id))
 			mayBeDead := n.kind == noteFailed || n.kind == noteChanged || n.kind == noteLost || n.kind == noteRequested
-			return mayBeDead && !slices.ContainsFunc(l.entries[id], exists)
+			isFailing := n.kind == noteOutput && hasPlaceholder(d.dead, id, n.path)
+			return (mayBeDead || isFailing) && !slices.ContainsFunc(l.entries[id], exists)
 		})
 		return nil
 	})

@@ -21,8 +21,8 @@
 //
 // A tag is the extended attribute in which an inbox records a file's sender and ids. A file is tracked if its tag has a
 // tracking id: its sender retains it, and queries its state until it is processed. A note is a small file in the
-// journal from which that query is answered. A placeholder is the dead letter of a tracked file whose content is lost.
-// A refill is a second delivery of an input that its command has changed.
+// journal from which that query is answered. A placeholder is the dead letter of a tracked file whose content is lost,
+// or whose output has failed at a later stage. A refill is a second delivery of an input that its command has changed.
 //
 // A chain is a route on which an output travels on from the outbox. The runner follows the output of a tracked input:
 // it keeps the input pending until the output has left the outbox. It sees that from the link count of the output link,
@@ -53,11 +53,12 @@
 // remote/s3 and remote/sftp implement it.
 //
 // [States] returns the state of a tracked file to a node, and states.go also says why a file is pending. notes.go stores
-// the states, and reconcile.go repairs them. tag.go keeps the tracking id through a command, and tracks a file that has lost
+// the states, done.go records the successes, and reconcile.go repairs the notes.
+// tag.go keeps the tracking id through a command, and tracks a file that has lost
 // its tag. link.go links an output, and chain.go waits for it to leave its outbox. waiting.go reports why an output does not
 // leave, and foreign.go frees the outputs of another or a lost inbox. lost.go makes a dead letter of a file that only its
-// sender still has, or whose output has failed. refill.go gets a changed file from its sender, and deadindex.go finds the
-// dead letters that a sender names.
+// sender still has, and later.go of one whose output has failed. refill.go gets a changed file from its sender, and
+// deadindex.go finds the dead letters that a sender names.
 //
 // status.go writes the runner's blocker and tally, and watch.go reads the journal for a node. attempts.go lets a sender watch
 // and stop the running attempts. worker.go has what differs for `bucket-relay work`.
@@ -83,13 +84,14 @@
 //	  unsent                      its [UnsentResults] in the same form
 //	  outputs, outputs.old        a [Publication] for each input with results or without output: a checksum and JSON on a line;
 //	                              a plan in the same form precedes that of results
-//	  done, done.old              with [Config.Cache], a line with the tracking id of each of the last processed files
+//	  done, done.old              a line for each of the last processed files; see below
+//	  kills                       in a cache, a line with the tracking id for each run that a kill has interrupted
 //	  try/<n>/<hash>/<path>       the n-th attempt has started; <hash>/ is its work directory
 //	  try/<n>/<name>              the same for an upload, which needs no work directory
 //	  try/<n>/.tag.<hash>         a symbolic link whose target is the path and the tag of a command's tracked input
 //	  try/<n>/.sum.<hash>.<…>     an empty file whose name ends in the file id and the checksum of a command's input
 //	  later/<due>.<n>.<m>/<name>  waits after n attempts and m backoffs; due is a Unix time
-//	  dead/<id>.<name>            a dead letter; for a lost file, a symbolic link whose target is its tag
+//	  dead/<id>.<name>            a dead letter; for a placeholder, a symbolic link whose target is its tag
 //	  dead/<id>-why.<name>        the reason, as JSON
 //	  dead/<id>-out.<name>        the command's output, if it was long
 //	  sent/log                    the [Progress] of unfinished deliveries: a line of JSON with a version for each change
@@ -142,14 +144,14 @@
 // # Notes
 //
 // A tracked file that is not in the inbox is pending while try/1 has an entry for it. Otherwise its note
-// gives its state, and a file without a note is processed. A note is empty or has one line:
+// gives its state, and the log done decides about a file without a note. A note is empty or has one line:
 //
 //	(empty)              pending; durable before the file leaves try/ without success, and before a dead letter is retried
 //	failed <code>        durable before the file becomes a dead letter; <code> is the Code of its [Why]
 //	changed              failed, but the next query makes the inbox forget the file, so that its sender delivers it again
 //	discarded            durable before a dead letter or a stopped input is removed; expires after 30 days
 //	output <directory>   pending until the link count of <directory>/<tracking id>.sent is 1, and that of each
-//	                     link in <tracking id>.more
+//	                     link in <tracking id>.more; failed meanwhile if the file has a placeholder with [Why.IsLater]
 //	lost <directory>     the same, but failed for as long as that link is missing
 //	requested            pending; durable before the inbox forgets a lost file, and before a refill leaves the inbox
 //
@@ -159,4 +161,14 @@
 // Before step 5, the runner durably removes the input's note. If the output can be followed, step 4
 // also creates the link, and the note becomes "output" instead. After the output has left, the runner
 // durably removes the note, and then removes the link.
+//
+// # The log done
+//
+// While an inbox is served, a file without an entry or a note is processed only if a line of the log covers it. Otherwise
+// its sender delivers it again. The line precedes the removal of the file's last entry or note, and is durable by then
+// unless the runner has [Config.Cache]. A time is in microseconds since 1970.
+//
+//	<tracking id>            that file is processed
+//	<substitute id>@<time>   a file with that path and without a tracking id is processed; covers those that arrived earlier
+//	@<time>                  the log is incomplete before that time; covers all files that arrived earlier
 package each

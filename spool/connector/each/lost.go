@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -38,32 +37,43 @@ var (
 	}
 )
 
-// placeholder returns the dead letter for a lost file. Its ID is derived from the tracking id, so a
-// repeated call finds the same entry.
-func (s *store) placeholder(id spool.TrackingID, path string) Dead {
+// placeholder returns the entry of a lost file. Its ID is derived from the tracking id, so a repeated call finds the
+// same entry. The ID lacks that of the journal, which is in no name.
+func placeholder(id spool.TrackingID, path string) Dead {
 	seq, _ := strconv.ParseUint(string(id), 16, 64) // a tracking id is hexadecimal
-	return Dead{ID: spool.ID{Spool: s.id, Seq: seq>>12 | 1}, Name: path}
+	return Dead{ID: spool.ID{Seq: seq>>12 | 1}, Name: path}
+}
+
+// hasPlaceholder returns false only if the placeholder is known to be missing.
+func hasPlaceholder(dead disk.Dir, id spool.TrackingID, path string) bool {
+	_, err := dead.Stat(placeholder(id, path).entry())
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // addPlaceholder durably creates the placeholder for a lost file, unless it exists.
 func (s *store) addPlaceholder(tag, path string, why Why) error {
-	d := s.placeholder(spool.TrackingIDOf(tag), path)
-	if _, err := s.dead.Stat(d.entry()); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := s.dead.Stat(placeholder(spool.TrackingIDOf(tag), path).entry()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	return s.writePlaceholder(tag, path, why)
+}
+
+// writePlaceholder durably creates a placeholder, or replaces its reason.
+func (s *store) writePlaceholder(tag, path string, why Why) error {
+	d := placeholder(spool.TrackingIDOf(tag), path)
 	why.At = time.Now().UTC()
 	if err := writeWhy(s.dead, d.ID, path, why); err != nil {
 		return err
 	}
-	if err := s.dead.Symlink(tag, d.entry()); err != nil {
+	if err := s.dead.Symlink(tag, d.entry()); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return s.dead.Sync()
 }
 
-// removePlaceholder durably removes the placeholder of a file that is no longer lost.
+// removePlaceholder durably removes the placeholder of a file that is no longer lost or failing.
 func (s *store) removePlaceholder(id spool.TrackingID, path string) error {
-	d := s.placeholder(id, path)
+	d := placeholder(id, path)
 	if err := errors.Join(disk.RemoveIfExists(s.dead, d.entry()), s.dead.Sync()); err != nil {
 		return err
 	}
@@ -168,6 +178,9 @@ var errUnknownSender = errors.New("the file had no extended attribute, so its se
 // requestAgain makes the inbox forget lost files, and then removes their placeholders. The notes keep the
 // files pending until a runner has finished with their next publication.
 func (a DeadLetters) requestAgain(lost map[spool.TrackingID]Dead) error {
+	if err := a.requestResultRetries(lost); err != nil || len(lost) == 0 {
+		return withPermissionRemedy(err)
+	}
 	if a.Forget == nil {
 		return errCannotRequest
 	}
@@ -200,52 +213,4 @@ func (a DeadLetters) requestAgain(lost map[spool.TrackingID]Dead) error {
 		gone = append(gone, one)
 	}
 	return errors.Join(err, a.commitRemovals(gone))
-}
-
-// The node of a worker sends the outputs of its runner, and so learns that an output has failed for good. It
-// turns the input into a dead letter, and only then removes the input's outputs. In the other order, the runner would
-// take them for delivered.
-
-// codeResultFailed is the code in the note of such an input. It also replaces a Why.Code that would make the dead letter
-// behave differently.
-const codeResultFailed = "result-failed"
-
-// AwaitsOutput reports whether an input is pending until its outputs have left the outbox. That holds from before its
-// first output is published, so an output that was seen before a call that returns false is not needed.
-func AwaitsOutput(inbox string, id spool.TrackingID) (bool, error) {
-	notes, err := disk.Open(filepath.Join(inbox, journalPath, notesDir))
-	if err != nil {
-		return false, ignoreMissing(err)
-	}
-	defer func() { _ = notes.Close() }() // only read
-	n, err := readNote(notes, string(id))
-	return n.hasOutput(), ignoreMissing(err)
-}
-
-// FailOutput durably turns an input that awaits its outputs into a dead letter without content. It does nothing for any
-// other input. It is safe while Run is active, provided that an output of the input stays in the outbox until it returns.
-func FailOutput(inbox string, id spool.TrackingID, why Why) (err error) {
-	d, err := DeadLetters{Inbox: inbox}.open()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	if why.Code == "" || why.Code == codeInputChanged {
-		why.Code = codeResultFailed
-	}
-	return withSub(d.each, notesDir, func(notes disk.Dir) error {
-		n, err := readNote(notes, string(id))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if !n.hasOutput() {
-			return nil
-		}
-		// The placeholder comes first, because the runner takes a failed note without a file for discarded.
-		s := store{id: d.id, dead: d.dead}
-		if err := s.addPlaceholder(spool.TrackingTag+string(id), n.path, why); err != nil {
-			return err
-		}
-		return writeNote(notes, string(id), note{kind: noteFailed, detail: codeResultFailed})
-	})
 }

@@ -92,7 +92,7 @@ func TestLostFileIsRetriedOrDiscardedLikeADeadLetter(t *testing.T) {
 				w.awaitDead(path + " " + code)
 				if command == "rm" {
 					mustSucceed(t, DeadLetters{Inbox: w.in}.Remove(t.Context(), allDead))
-					w.wantState(f, "discarded")
+					w.awaitState(f, "discarded") // the starting runner may still have the input's saved tag
 					return
 				}
 				var forgotten []spool.TrackingID
@@ -151,11 +151,11 @@ func TestInputWhoseOutputHasFailedStaysFailedWithoutTheOutput(t *testing.T) {
 	w.runUntil("failed done", "other done")
 	why := Why{Code: "exit-65", Reason: "its result has failed", Tries: 1, Output: "cannot decode"}
 	for range 2 {
-		mustSucceed(t, FailOutput(w.in, failed.ID, why))
+		mustSucceed(t, SetResultState(w.in, failed.ID, spool.ResultsUnwanted, why))
 	}
 	for f, want := range map[Tracked]bool{failed: false, other: true} {
-		if awaits, err := AwaitsOutput(w.in, f.ID); awaits != want || err != nil {
-			t.Errorf("%s awaits its output: %t, %v", f.Path, awaits, err)
+		if state, err := ResultStateOf(w.in, f.ID); state.IsOpen() != want || err != nil {
+			t.Errorf("the outputs of %s have the state %d: %v", f.Path, state, err)
 		}
 	}
 
@@ -163,7 +163,7 @@ func TestInputWhoseOutputHasFailedStaysFailedWithoutTheOutput(t *testing.T) {
 	w.deliverOutput("other")
 	w.start()
 	w.awaitState(other, "processed")
-	mustSucceed(t, FailOutput(w.in, other.ID, why)) // too late
+	mustSucceed(t, SetResultState(w.in, other.ID, spool.ResultsUnwanted, why)) // too late
 	w.wantState(other, "processed")
 	w.wantState(failed, "failed: a result has failed later")
 	var dead []Dead

@@ -103,8 +103,11 @@ func (s *store) writeNoteOf(in *input, n note) error {
 // recordSuccess updates the note of an input that is done, and then removes its saved tag. It must
 // succeed before the input is removed, and may be called again.
 func (s *store) recordSuccess(in *input) error {
-	if in.trackingID() == "" || in.isRecordedDone {
+	if in.isRecordedDone {
 		return nil
+	}
+	if in.trackingID() == "" {
+		return s.recordUntracked(in)
 	}
 	s.removeDiscardedSubstitute(in.path)
 	if err := s.replaceNoteOf(in); err != nil {
@@ -129,7 +132,9 @@ func (s *store) replaceNoteOf(in *input) error {
 	if in.successNote.hasOutput() {
 		return writeNote(s.notes, name, in.successNote)
 	}
-	s.recordDone(in.trackingID())
+	if err := s.recordDone(in.trackingID()); err != nil {
+		return err
+	}
 	err := s.notes.Remove(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -165,16 +170,16 @@ func failureClass(code string) string {
 		return "the name of a result is in use"
 	case codeFillsDisk:
 		return "filled the disk"
-	case codeResultFailed:
-		return "a result has failed later"
+	case codeResultDiscarded:
+		return spool.ReasonResultDiscarded
 	case "crash":
 		return "interrupted by a crash"
 	case codeInputChanged:
-		return "input changed by the command"
+		return spool.ReasonInputChanged
 	case codeInputLost:
-		return "input lost"
+		return spool.ReasonInputLost
 	case codeOutputLost:
-		return "output lost"
+		return spool.ReasonOutputLost
 	case string(remote.Rejected):
 		return "rejected by the destination"
 	case string(remote.InDoubt):

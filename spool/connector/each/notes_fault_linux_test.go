@@ -117,7 +117,7 @@ func readTagAt(path string) (string, error) {
 // The first attempt fails, so the success must replace a note. With an outbox, the input is processed only
 // after the test has taken the output.
 func TestFileIsProcessedOnlyAfterItsSuccess(t *testing.T) {
-	tier.Quick(t, "Safe until processed, on request")
+	tier.Quick(t, "Safe until processed")
 	for how, fault := range faults() {
 		for _, chained := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, outbox %t", how, chained), func(t *testing.T) {

@@ -51,6 +51,15 @@ func Query(inbox string, f Tracked) string {
 	if err != nil {
 		return err.Error()
 	}
+	if states[0].State == spool.ProcessingDone {
+		unrecorded, err := new(DoneLog).Unrecorded(root, []Absent{{Path: f.Path, ID: f.ID}}, false)
+		if err != nil {
+			return err.Error()
+		}
+		if len(unrecorded) > 0 {
+			return "unrecorded"
+		}
+	}
 	return states[0].String()
 }
 

@@ -177,7 +177,7 @@ func TestFilesThatAreDeletedByHandAreDiscarded(t *testing.T) {
 	for _, f := range []Tracked{dead, deadKept} {
 		mustSucceed(t, os.Chtimes(w.inJournal(notesDir, string(f.ID)), old, old))
 	}
-	w.awaitState(dead, "processed")
+	w.awaitState(dead, "unrecorded")
 	w.wantState(later, "discarded")
 	w.wantState(deadKept, "failed: exit code 65")
 	if !strings.Contains(w.errorLog(), "by another program") {

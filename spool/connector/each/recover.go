@@ -14,7 +14,7 @@ import (
 )
 
 // recover publishes complete outputs and schedules the interrupted attempts again. An interrupted
-// attempt counts, because its command may have caused the crash.
+// attempt counts, because its command may have caused the crash. A cache counts it separately; see kills.go.
 func (r *runner) recover() error {
 	s := r.store
 	if err := r.recoverScratch(); err != nil { // the other steps may need its space
@@ -147,9 +147,19 @@ func (r *runner) moveInterruptedInput(in *input) error {
 		if !in.hasSavedTag { // the job was waiting for its turn
 			return r.store.putBack(in)
 		}
-		if in.try > 1 { // the job must not use up the attempts of others
+		kills, err := r.store.countKill(in.trackingID())
+		if err != nil {
+			return err
+		}
+		if kills >= maxKills {
+			reason := fmt.Sprintf("%s, %d times; check whether the job exhausts the worker's memory", cause, kills)
+			return r.store.makeDeadLetter(in, Why{Code: "crash", Reason: reason, Tries: in.try}, "")
+		}
+		jobs.RecordKills(in.trackingID(), kills)
+		if kills >= killsUntilIsolated { // other jobs must not fail because of it
 			jobs.Suspect(in.trackingID())
 		}
+		return r.store.putBack(in)
 	}
 	if in.try >= r.cfg.Tries {
 		return r.store.makeDeadLetter(in, Why{Code: "crash", Reason: cause, Tries: in.try}, "")

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -183,6 +184,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 		r.check = neverChecked
 	}
 	r.forgetEnd()
+	recordsDone := r.beginDoneLog()
 	if warning := cfg.orderWarning(); warning != "" {
 		r.reportError(errors.New(warning))
 	}
@@ -190,9 +192,14 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 		return nil, errors.Join(err, s.close())
 	}
 	r.tally = newTallyWriter(s.each, cfg.Out, r.failed)
+	r.tally.tally.RecordsDone = recordsDone
 	r.tally.tally.Slots = cfg.Parallel
+	if len(cfg.Command) > 0 {
+		r.tally.tally.Program = connector.Truncate(filepath.Base(cfg.Command[0]), maxProgramBytes)
+	}
 	r.tally.tally.SendsErrors = cfg.SendErrors
 	r.tally.tally.MayDrop = cfg.Empty == EmptyDrop
+	r.tally.tally.KeepsVersions = cfg.keepsVersions()
 	r.writeTally()
 	r.tracker, err = connector.Track(s.each)
 	if err != nil {
@@ -237,7 +244,6 @@ func (r *runner) loadJournal() (err error) {
 	if err := r.recover(); err != nil {
 		return err
 	}
-	r.loadDone()
 	if err := r.openRetryStatus(); err != nil {
 		return err
 	}

@@ -19,7 +19,8 @@ type Tracked struct {
 }
 
 // States returns the state of each file, in the order of files. The caller must have found every file
-// absent from the inbox before the call. A file of which the journal has no record is processed.
+// absent from the inbox before the call. A file without an entry or a note is reported as processed, which the caller must
+// confirm with a [DoneLog].
 //
 // Only a missing entry counts as absent. Any other error, such as a note that this user may not read,
 // fails the whole call. States reads only the inbox's disk, so an outbox that hangs cannot delay it. It changes
@@ -52,6 +53,7 @@ func States(inbox disk.Dir, files []Tracked) (states []spool.Processing, err err
 type journalView struct {
 	tries           disk.Dir
 	firstTry, notes disk.Dir
+	dead            disk.Dir
 	opened          []disk.Dir
 	lacksNotes      bool // see Counts.WithoutNotes
 }
@@ -79,6 +81,7 @@ func (j *journalView) open(inbox disk.Dir) (err error) {
 	j.tries = sub(each, tryDir)
 	j.firstTry = sub(j.tries, "1")
 	j.notes = sub(each, notesDir)
+	j.dead = sub(each, deadDir)
 	return err
 }
 
@@ -135,6 +138,8 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 	switch {
 	case err != nil:
 		return spool.Processing{}, err
+	case n == note{kind: noteFailed, detail: codeResultFailed}:
+		return j.failedLater(f, spool.ReasonResultFailed), nil
 	case n.kind == noteFailed:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(n.detail)}, nil
 	case isRunning, j.lacksNotes: // pending
@@ -142,12 +147,22 @@ func (j *journalView) stateOf(f Tracked) (spool.Processing, error) {
 		return spool.Processing{State: spool.ProcessingDone}, nil
 	case n.kind == noteLost:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(codeOutputLost)}, nil
+	case j.dead != nil && resultState(j.dead, f.ID, n) == spool.ResultsFailing:
+		return j.failedLater(f, spool.ReasonResultFailing), nil
 	case n.kind == noteChanged:
 		return spool.Processing{State: spool.ProcessingFailed, Reason: failureClass(codeInputChanged), NeedsRefill: true}, nil
 	case n.kind == noteDiscarded:
 		return spool.Processing{State: spool.ProcessingDiscarded}, nil
 	}
 	return spool.Processing{State: spool.ProcessingPending}, nil
+}
+
+// failedLater returns the state of a file whose output has failed at a later stage.
+func (j *journalView) failedLater(f Tracked, reason string) spool.Processing {
+	if j.dead != nil {
+		reason = spool.WithStage(reason, readWhy(j.dead, placeholder(f.ID, f.Path).ID, label(f.Path)).Stage)
+	}
+	return spool.Processing{State: spool.ProcessingFailed, Reason: reason}
 }
 
 // isInFirstTry reports whether try/1 has an entry that may belong to the file. An empty work directory

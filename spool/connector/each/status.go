@@ -158,6 +158,9 @@ const servedFile = "served"
 // maxTallyPathBytes keeps a Tally within connector.ReportBytes, even if JSON escapes every byte of its paths.
 const maxTallyPathBytes = 600
 
+// maxProgramBytes does the same for the name of a program.
+const maxProgramBytes = 48
+
 // Tally is what the runners of an inbox have done, as of the last checkInterval.
 type Tally struct {
 	Finished   int64  `json:"finished"`              // the inputs that have succeeded
@@ -165,10 +168,16 @@ type Tally struct {
 	LastFailed bool   `json:"last_failed,omitempty"` // the latest attempt has failed
 	Streak     Streak `json:"streak,omitzero"`
 	Slots      int    `json:"slots,omitempty"` // Config.Parallel
+	// Program is the base name of the command's program. The arguments may have secrets.
+	Program string `json:"program,omitempty"`
 	// SendsErrors is [Config.SendErrors].
 	SendsErrors bool `json:"sends_errors,omitempty"`
+	// RecordsDone is set by a runner that keeps the log done. A runner of version 0.12.0 or earlier clears it.
+	RecordsDone bool `json:"records_done,omitempty"`
 	// MayDrop is set with [EmptyDrop].
 	MayDrop bool `json:"may_drop,omitempty"`
+	// KeepsVersions is set if the runner itself replaces the results of a copied file in Out.
+	KeepsVersions bool `json:"versions,omitempty"`
 	// HasEnded is set if the last runner was no service, and has ended on request. It may be scheduled to run again.
 	HasEnded bool `json:"has_ended,omitempty"`
 	// SkipsSubdirectories is set while senders may deliver into a subdirectory that the runner skips.
@@ -242,6 +251,22 @@ func Retire(inbox string) (wasExpected bool, err error) {
 		return false, withPermissionRemedy(err)
 	}
 	return true, d.each.Sync()
+}
+
+// Expect durably marks an inbox as served, as the start of a runner does. It returns [spool.ErrLocked] while a runner is active.
+func Expect(inbox string) (err error) {
+	s, err := openStore(inbox, disk.Open)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.close()) }()
+	if err := s.beginDoneLog(); err != nil {
+		return err
+	}
+	if err := connector.WriteReport(s.each, servedFile, Tally{RecordsDone: true}); err != nil {
+		return err
+	}
+	return s.each.Sync()
 }
 
 // tallyWriter keeps the Tally of a runner. Only the runner's own goroutine uses it.

@@ -51,6 +51,7 @@ const (
 // goroutines may move files concurrently.
 type store struct {
 	wasLink bool       // the path of the inbox was a symbolic link
+	isNew   bool       // no runner has used the journal before
 	root    *disk.Tree // the inbox
 	each    disk.Dir   // the journal; the next three are its subdirectories
 	try     disk.Dir
@@ -62,7 +63,7 @@ type store struct {
 	sent    sentRecords
 
 	outputLog outputLog
-	doneLog   outputLog
+	doneLog   doneWriter
 	cache     *cache.Jobs // see Config.Cache
 	fullDisk  fullDiskEvents
 	// uploadsOnly is set if no command runs, so that most inputs need no work directory.
@@ -154,6 +155,8 @@ func openStore(path string, open opener) (s *store, err error) {
 	if err != nil {
 		return s, withPermissionRemedy(err)
 	}
+	_, err = s.each.Stat(idFile) // loadID reports any other error
+	s.isNew = errors.Is(err, fs.ErrNotExist)
 	s.id, err = loadID(s.each)
 	if err != nil {
 		return s, err
@@ -255,7 +258,7 @@ func (s *store) close() error {
 	for _, d := range s.tries {
 		dirs = append(dirs, d)
 	}
-	errs := []error{s.sent.close(), s.outputLog.close(), s.doneLog.close(), s.later.closeOpen()}
+	errs := []error{s.sent.close(), s.outputLog.close(), s.doneLog.log.close(), s.later.closeOpen()}
 	for _, d := range dirs {
 		if d != nil {
 			errs = append(errs, d.Close())

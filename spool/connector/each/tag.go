@@ -2,7 +2,10 @@ package each
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -237,13 +240,17 @@ var conflictSuffix = regexp.MustCompile(`~[0-9]+([./]|$)`)
 
 // fileID returns the id in the input's tag. If the tag has none, it derives an id from what all copies of a
 // file have in common: the first hop, the name at the sender, the modification time and the content.
-// The derivation must never change, because runners of different versions must agree.
+// The derivation must never change, because runners of different versions must agree. It returns "" if the attempt is
+// terminated meanwhile.
 func (in *input) fileID(f disk.File) spool.FileID {
 	if id := spool.FileIDOf(in.tag); id != "" {
 		return id
 	}
 	st := f.Opened()
-	sum, err := checksumOf(f, st.Size > maxSummedBytes)
+	sum, err := in.sumForID(f)
+	if errors.Is(err, context.Canceled) {
+		return ""
+	}
 	if err != nil {
 		return spool.NewFileID([]byte(rand.Text())) // a shared id would make the consumer skip a file
 	}
@@ -255,6 +262,27 @@ func (in *input) fileID(f disk.File) spool.FileID {
 		name = in.nameAtSender()
 	}
 	return spool.NewFileID(fmt.Appendf(nil, "%s\n%s\n%d\n%s", origin, name, st.MTime.UnixNano(), sum))
+}
+
+// sumForID covers the whole content, because a consumer would skip a file that differs from another only outside a sample.
+func (in *input) sumForID(f disk.File) (checksum, error) {
+	size := f.Opened().Size
+	if size <= maxSummedBytes {
+		return checksumOf(f, false)
+	}
+	const stepBytes = 16 << 20
+	buf := hashBuffers.Get().(*[128 << 10]byte)
+	defer hashBuffers.Put(buf)
+	h := sha256.New()
+	for offset := int64(0); offset < size; offset += stepBytes {
+		if in.kill != nil && in.kill.Err() != nil {
+			return "", context.Canceled
+		}
+		if _, err := io.CopyBuffer(h, io.NewSectionReader(f, offset, stepBytes), buf[:]); err != nil {
+			return "", err
+		}
+	}
+	return checksum(hex.EncodeToString(h.Sum(nil))), nil
 }
 
 // nameAtSender returns the input's path without the number and the suffixes that an inbox may have added.

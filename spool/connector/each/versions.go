@@ -37,11 +37,30 @@ var errNameTaken = errors.New("the run is rejected")
 
 // isVersion reports whether publishVersion applies. An ordered runner passes on every version.
 func (o *output) isVersion() bool {
-	if !o.statement.run.IsCopied || o.ordered || o.isInNodeOutbox() {
+	return o.statement.run.IsCopied && !o.ordered && servesAsInbox(o.outbox.Root)
+}
+
+// keepsVersions reports whether isVersion holds for the outputs of all copied files.
+func (c Config) keepsVersions() bool {
+	if c.Out == "" || c.Ordered || c.Share {
 		return false
 	}
-	_, err := o.outbox.Root.Stat(nodeNamePath)
-	return errors.Is(err, fs.ErrNotExist) && inbox.CheckFileSystem(o.outbox.Root.Path()) == nil
+	out, err := disk.Open(c.Out)
+	if err != nil { // the first attempt reports a missing directory
+		return false
+	}
+	defer func() { _ = out.Close() }() // only read
+	return servesAsInbox(disk.NewTree(out))
+}
+
+// servesAsInbox reports whether a directory belongs to no node, and can hold a ledger.
+func servesAsInbox(out *disk.Tree) bool {
+	for _, ofNode := range []string{queuesPath, nodeNamePath} {
+		if _, err := out.Stat(ofNode); !errors.Is(err, fs.ErrNotExist) {
+			return false
+		}
+	}
+	return inbox.CheckFileSystem(out.Path()) == nil
 }
 
 // publishVersion is like publishOutput for an output whose isVersion is true.

@@ -17,6 +17,12 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
+// IsServed reports [Serving.IsExpected]. It needs one system call.
+func IsServed(inbox string) (bool, error) {
+	_, err := os.Lstat(filepath.Join(inbox, journalPath, servedFile))
+	return err == nil, ignoreMissing(err)
+}
+
 // Counts are the entries of a journal that need an operator.
 type Counts struct {
 	Dead      int // dead letters
@@ -38,6 +44,9 @@ type Counts struct {
 	// reports no file as processed meanwhile.
 	WithoutNotes bool
 }
+
+// EndsHere reports whether the outputs are unprotected only because they are published in a directory that is no outbox.
+func (s ChainStatus) EndsHere() bool { return s.Unprotected == notAnOutbox }
 
 // Watch counts the entries of a journal for a node. It is not safe for concurrent use.
 type Watch struct {
@@ -400,15 +409,4 @@ func ignoreMissing(err error) error {
 		return nil
 	}
 	return err
-}
-
-// HasOutput reports whether a pending file has succeeded, and only waits for its output to leave the outbox.
-func HasOutput(inbox disk.Dir, id spool.TrackingID) bool {
-	notes, err := disk.NewTree(inbox).OpenDir(journalPath + "/" + notesDir)
-	if err != nil {
-		return false // States reports a journal that cannot be read
-	}
-	defer func() { _ = notes.Close() }() // only read
-	n, _ := readNote(notes, string(id))
-	return n.kind == noteOutput
 }

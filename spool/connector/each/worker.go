@@ -2,25 +2,17 @@ package each
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"path"
 	"strings"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
-	"github.com/bucket-relay/bucket-relay/spool/connector/cache"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 // This file has what differs for a worker. With [Config.Cache], the runner's inputs are jobs, whose records their senders keep.
-
-const (
-	doneLogFile = "done"
-	// maxDoneLogBytes is the size at which the log replaces its predecessor. A line has a tracking id of 16 digits.
-	maxDoneLogBytes = cache.MinDone * 17
-)
 
 // claimJob enters an input that the runner has just claimed into the cache.
 func (r *runner) claimJob(in *input) {
@@ -85,36 +77,6 @@ func (s *store) removeAbandoned(in *input) error {
 		return err
 	}
 	return errors.Join(disk.RemoveIfExists(s.notes, string(in.trackingID())), s.notes.Sync())
-}
-
-// recordDone records that a job is processed. It must precede the removal of the job's last entry in the journal.
-func (s *store) recordDone(id spool.TrackingID) {
-	if s.cache == nil || !s.cache.RecordDone(id) {
-		return
-	}
-	s.doneLog.mu.Lock()
-	defer s.doneLog.mu.Unlock()
-	_ = s.doneLog.appendLocked(s.each, doneLogFile, maxDoneLogBytes, []byte(id+"\n")) // at worst, a restart repeats the job
-}
-
-// loadDone gives the cache the jobs that earlier runners have processed. It must follow the recovery.
-func (r *runner) loadDone() {
-	if r.cfg.Cache == nil {
-		return
-	}
-	var ids []spool.TrackingID
-	for _, name := range []string{doneLogFile + oldLogSuffix, doneLogFile} {
-		text, err := disk.ReadSmall(r.store.each, name, 2*maxDoneLogBytes)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			r.reportError(fmt.Errorf("cannot read which jobs are done, so some may run again: %w", err))
-		}
-		for line := range strings.FieldsSeq(string(text)) {
-			if isTrackingID(line) {
-				ids = append(ids, spool.TrackingID(line))
-			}
-		}
-	}
-	r.cfg.Cache.LoadDone(ids)
 }
 
 // The node of a worker may withdraw an input between two attempts, by renaming it out of later/ or the inbox. The runner

@@ -105,6 +105,11 @@ func otherTools() []*tool {
 			powerCut: "can lose a file: it syncs the data but not the new name",
 			backlog:  "the same",
 			transfer: rsyncTransfer("--fsync"),
+		}, {
+			name:     "rsync, then one `sync`, then remove the sources",
+			powerCut: "no loss, if no file is added meanwhile",
+			backlog:  "the same",
+			transfer: tunedRsyncTransfer(),
 		},
 	}
 }

@@ -27,6 +27,8 @@ const (
 
 	// requestTimeout is short, so that a client soon repeats a request that a lost leader has dropped.
 	requestTimeout = time.Second
+
+	prefetched = 16 // messages that a worker of a chain holds
 )
 
 // natsTool is a JetStream cluster with two work queues, which have file storage and three replicas.
@@ -35,9 +37,13 @@ type natsTool struct {
 	sender  natsClient
 }
 
-func (n *natsTool) start(machines []*machine, results string) (err error) {
+// startServers starts the cluster with the given configuration, and creates the queues.
+func (n *natsTool) startServers(machines []*machine, config string, queues ...string) (err error) {
 	for _, m := range machines {
-		m.Serve(m.name, m.Command(harness.Loopback, n.program, "--jetstream", "--store_dir", m.Dir, "--name", m.name,
+		if err := m.Write("nats.conf", config); err != nil {
+			return err
+		}
+		m.Serve(m.name, m.Command(harness.Loopback, n.program, "--config", "nats.conf", "--store_dir", m.Dir, "--name", m.name,
 			"--addr", m.ip, "--port", strconv.Itoa(clientPort), "--cluster_name", "pool",
 			"--cluster", "nats://"+m.address(routePort), "--routes", addressList(machines, "nats://", routePort)))
 	}
@@ -45,10 +51,17 @@ func (n *natsTool) start(machines []*machine, results string) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, queue := range []string{workQueue, resultQueue} {
+	for _, queue := range queues {
 		if err := retry(n.sender.Workspace, func() error { return n.sender.createQueue(queue) }); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func (n *natsTool) start(machines []*machine, results string) error {
+	if err := n.startServers(machines, "jetstream {}\n", workQueue, resultQueue); err != nil {
+		return err
 	}
 	n.sender.Go(func() error {
 		return n.sender.consumeLoop(resultQueue, func(result []byte) error {
@@ -63,17 +76,38 @@ func (n *natsTool) startWorker(m *machine, command []string) error {
 	if err != nil {
 		return err
 	}
-	c.Go(func() error {
-		return c.consumeLoop(workQueue, func(job []byte) error {
-			cmd := c.Command(harness.Loopback, command[0], command[1:]...)
-			cmd.Stdin = bytes.NewReader(job)
-			result, err := c.Output("job", cmd)
+	c.Go(func() error { return c.consumeLoop(workQueue, c.runner(command, resultQueue)) })
+	return nil
+}
+
+func (n *natsTool) startChain(machines []*machine, archive string) error {
+	if err := n.startServers(machines, "jetstream { sync_interval: always }\n", chainQueues...); err != nil {
+		return err
+	}
+	for i, queue := range chainQueues[:len(chainQueues)-1] {
+		for _, m := range machines[1:] {
+			c, err := connect(m.Workspace, m)
 			if err != nil {
 				return err
 			}
-			return c.publish(resultQueue, result)
+			c.Go(func() error { return c.prefetchLoop(queue, c.runner([]string{"cat"}, chainQueues[i+1])) })
+		}
+	}
+	n.sender.Go(func() error {
+		return n.sender.prefetchLoop(resultQueue, func(result []byte) error {
+			return storeDurably(filepath.Join(archive, strings.TrimSpace(string(result))), result)
 		})
 	})
+	return nil
+}
+
+// submitAll does not wait for each confirmation, so that the servers can store several jobs at once.
+func (n *natsTool) submitAll(jobs []string) error {
+	for _, job := range jobs {
+		if _, err := n.sender.js.PublishAsync(workQueue, []byte(job+"\n"), jetstream.WithMsgID(job)); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -117,11 +151,7 @@ func (c natsClient) publish(queue, line string) error {
 
 // consumeLoop fetches one message at a time, and acknowledges it after handle has succeeded.
 func (c natsClient) consumeLoop(queue string, handle func([]byte) error) error {
-	var consumer jetstream.Consumer
-	err := retry(c.Workspace, func() (err error) {
-		consumer, err = c.js.Consumer(c.Context, queue, queue)
-		return err
-	})
+	consumer, err := c.awaitConsumer(queue)
 	if err != nil {
 		return err
 	}
@@ -139,5 +169,51 @@ func (c natsClient) consumeLoop(queue string, handle func([]byte) error) error {
 		if err := message.Ack(); err != nil {
 			return err
 		}
+	}
+}
+
+// prefetchLoop is like consumeLoop, but keeps some messages at hand, which is faster for short jobs.
+func (c natsClient) prefetchLoop(queue string, handle func([]byte) error) error {
+	consumer, err := c.awaitConsumer(queue)
+	if err != nil {
+		return err
+	}
+	messages, err := consumer.Messages(jetstream.PullMaxMessages(prefetched))
+	if err != nil {
+		return err
+	}
+	defer messages.Stop()
+	for {
+		message, err := messages.Next(jetstream.NextContext(c.Context))
+		if err != nil {
+			return err
+		}
+		if err := handle(message.Data()); err != nil {
+			return err
+		}
+		if err := message.Ack(); err != nil {
+			return err
+		}
+	}
+}
+
+func (c natsClient) awaitConsumer(queue string) (consumer jetstream.Consumer, err error) {
+	err = retry(c.Workspace, func() (err error) {
+		consumer, err = c.js.Consumer(c.Context, queue, queue)
+		return err
+	})
+	return consumer, err
+}
+
+// runner returns a handler that runs a command for a job, and stores its output in a queue.
+func (c natsClient) runner(command []string, queue string) func(job []byte) error {
+	return func(job []byte) error {
+		cmd := c.Command(harness.Loopback, command[0], command[1:]...)
+		cmd.Stdin = bytes.NewReader(job)
+		result, err := c.Output("job", cmd)
+		if err != nil {
+			return err
+		}
+		return c.publish(queue, result)
 	}
 }

@@ -36,35 +36,50 @@ type Comparison struct {
 // Parse defines the subcommand's flags, and sets c from args.
 func (c *Comparison) Parse(flags *flag.FlagSet, args []string) error {
 	c.Runs = 1
+	return c.parse(flags, args)
+}
+
+func (c *Comparison) parse(flags *flag.FlagSet, args []string) error {
 	flags.StringVar(&c.bin, "bin", "bin", "`directory` of nats-server")
 	return c.Options.Parse(flags, args)
 }
 
-// Run prints the table even if trials failed, and then returns their errors.
-func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
+func (c *Comparison) natsServer() string { return filepath.Join(c.bin, "nats-server") }
+
+// findPrograms makes the paths absolute, and returns the versions of the programs.
+func (c *Comparison) findPrograms(ctx context.Context) ([]string, error) {
 	if err := harness.MakeAbsolute(&c.Relay, &c.Dir, &c.bin); err != nil {
-		return err
+		return nil, err
 	}
-	begun := time.Now()
-	natsServer := filepath.Join(c.bin, "nats-server")
-	programs := []harness.Program{{Title: "bucket-relay", Path: c.Relay}, {Title: "NATS", Path: natsServer}}
+	programs := []harness.Program{{Title: "bucket-relay", Path: c.Relay}, {Title: "NATS", Path: c.natsServer()}}
 	versions, err := harness.Versions(ctx, harness.Loopback, programs)
 	if err != nil {
-		return fmt.Errorf("%w; --help lists the required programs", err)
+		return nil, fmt.Errorf("%w; --help lists the required programs", err)
+	}
+	return versions, nil
+}
+
+// subnet returns the first three numbers of the addresses of a trial. The process id keeps concurrent comparisons apart.
+func subnet(trial int) string { return fmt.Sprintf("127.%d.%d", 1+os.Getpid()%250, 200+trial) }
+
+// Run prints the table even if trials failed, and then returns their errors.
+func (c *Comparison) Run(ctx context.Context, stdout io.Writer) error {
+	begun := time.Now()
+	versions, err := c.findPrograms(ctx)
+	if err != nil {
+		return err
 	}
 	var rows []*row
 	for _, s := range scenarios(time.Duration(c.Scale * float64(time.Second))) {
 		rows = append(rows,
 			&row{scenario: s, title: "**bucket-relay**", tool: &relayTool{program: c.Relay}},
-			&row{scenario: s, title: "NATS", tool: &natsTool{program: natsServer}})
+			&row{scenario: s, title: "NATS", tool: &natsTool{program: c.natsServer()}})
 	}
 	for run := range c.Runs {
 		fmt.Fprintf(os.Stderr, "run %d of %d: %d trials\n", run+1, c.Runs, len(rows))
 		var trials sync.WaitGroup
 		for i, r := range rows {
-			// The process id keeps concurrent comparisons apart.
-			subnet := fmt.Sprintf("127.%d.%d", 1+os.Getpid()%250, 200+i)
-			trials.Go(func() { r.record(runTrial(ctx, c.Dir, subnet, r.scenario, r.tool)) })
+			trials.Go(func() { r.record(runTrial(ctx, c.Dir, subnet(i), r.scenario, r.tool)) })
 		}
 		trials.Wait()
 		if ctx.Err() != nil {

@@ -66,6 +66,35 @@ func (r *relayTool) startWorker(m *machine, command []string) error {
 	return nil
 }
 
+func (r *relayTool) startChain(machines []*machine, archive string) error {
+	if err := r.start(machines, archive); err != nil {
+		return err
+	}
+	me, err := user.Current()
+	if err != nil {
+		return err
+	}
+	for i, queue := range chainQueues[:len(chainQueues)-1] {
+		for _, m := range machines[1:] {
+			m.Serve(queue, r.command(m, "work", "--from", queue, "--to", chainQueues[i+1], "--dir", m.Dir, "--user", me.Username,
+				"--stdout", "--", "cat"))
+			if err := r.awaitOutput("clusters", queue+" on "+queue+"."+m.name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *relayTool) submitAll(jobs []string) error {
+	for _, job := range jobs {
+		if err := r.submit(job); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (r *relayTool) submit(job string) error {
 	if err := r.sender.Write(job, job+"\n"); err != nil {
 		return err

@@ -47,30 +47,19 @@ type trial struct {
 	machines []*machine
 }
 
-// runTrial measures a scenario. subnet is the first three numbers of the machines' addresses.
-func runTrial(ctx context.Context, dir, subnet string, s scenario, tool tool) (_ outcome, err error) {
+// withMachines calls play with three machines and a directory for results. subnet is the first three numbers of their addresses.
+func withMachines(ctx context.Context, dir, subnet string, play func(*trial) error) (err error) {
 	w, err := harness.OpenWorkspace(ctx, dir, timeLimit)
 	if err != nil {
-		return outcome{}, err
+		return err
 	}
-	t := &trial{Workspace: w, tool: tool}
+	t := &trial{Workspace: w}
 	defer func() {
 		for _, m := range t.machines {
 			err = errors.Join(m.Explain(err), m.destroy())
 		}
 		err = errors.Join(err, w.Close())
 	}()
-	if err := t.setUp(subnet, s.paces); err != nil {
-		return outcome{}, err
-	}
-	begun := time.Now()
-	if err := t.play(s, begun); err != nil {
-		return outcome{}, err
-	}
-	return t.awaitOutcome(s.jobs(), begun)
-}
-
-func (t *trial) setUp(subnet string, paces []time.Duration) error {
 	for i := 1; i <= 3; i++ {
 		w, err := harness.OpenWorkspace(t.Context, t.Dir, timeLimit)
 		if err != nil {
@@ -81,6 +70,27 @@ func (t *trial) setUp(subnet string, paces []time.Duration) error {
 	if err := os.Mkdir(t.Path("results"), 0o750); err != nil {
 		return err
 	}
+	return play(t)
+}
+
+// runTrial measures a scenario.
+func runTrial(ctx context.Context, dir, subnet string, s scenario, tool tool) (o outcome, err error) {
+	err = withMachines(ctx, dir, subnet, func(t *trial) error {
+		t.tool = tool
+		if err := t.setUp(s.paces); err != nil {
+			return err
+		}
+		begun := time.Now()
+		if err := t.play(s, begun); err != nil {
+			return err
+		}
+		o, err = t.awaitOutcome(s.jobs(), begun)
+		return err
+	})
+	return o, err
+}
+
+func (t *trial) setUp(paces []time.Duration) error {
 	if err := t.tool.start(t.machines, t.Path("results")); err != nil {
 		return err
 	}

@@ -255,6 +255,7 @@ const maxRecordBytes = maxBytes / 2
 // addCopies adds the records of the copied directories, but no queued copies. It returns the directories whose record is too large.
 func (c collector) addCopies(cfg config.Config) (omitted []string, _ error) {
 	c.skip[filepath.Join(cfg.DataDir, config.CopiesDir)] = true
+	c.skip[filepath.Join(cfg.DataDir, config.ArchivesDir)] = true // a backup has no delivered files either
 	left := int64(maxRecordBytes)
 	for _, u := range cfg.Uploaders {
 		if u.Copy == "" {

@@ -17,6 +17,7 @@ func TestBackupHasTheRecordOfACopiedDirectoryButNoFiles(t *testing.T) {
 	record := filepath.Join(u.Spool, copydir.LogPath)
 	needsLogFlag := filepath.Join(u.Spool, copydir.NeedsLogPath)
 	files := []string{record, needsLogFlag, filepath.Join(u.Spool, ".relay/queues/q/a"), filepath.Join(copied, "a")}
+	files = append(files, filepath.Join(data, config.ArchivesDir, "1", "delivered"))
 	for _, path := range files {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)); err != nil {
 			t.Fatal(err)

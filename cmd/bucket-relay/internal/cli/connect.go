@@ -34,6 +34,13 @@ func connect(ctx context.Context, cmd *cobra.Command, notes io.Writer) (*httpapi
 	return connectToLocal(ctx, cmd, credentials.FindLocalNode(), credentials.Find, notes)
 }
 
+// ConnectToLocal sets c.Node to this machine's node, for a local command that needs it in some cases. The caller must close it.
+func (c *Call) ConnectToLocal(ctx context.Context) (err error) {
+	plain := &cobra.Command{} // the command's own --proxy has another meaning
+	c.Node, err = connect(ctx, plain, c.Stderr)
+	return err
+}
+
 // ConfiguredNodeCommand is like [NodeCommand], for a command that works on the running node of a configuration. The
 // command takes the node's address from the configuration, and its token from the configured data directory. --addr and
 // the variables for the address and the token take precedence.

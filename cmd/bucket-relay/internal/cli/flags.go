@@ -37,7 +37,8 @@ const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as 
 const SendOptionsHelp = `Options of a site's outbox follow the value of --send, as in sales,rate=1MB/s:
   ordered            deliver the files in the order in which they were completed
   rate=RATE          send at most this many bytes, such as 200KB/s
-  send_window=TIMES  send only then, as in 'sales,send_window="Sat,Sun Local"'`
+  send_window=TIMES  send only then, as in 'sales,send_window="Sat,Sun Local"'
+  keep=TIME          archive the sent files for this long, such as 7d, for resend`
 
 // groupAnnotation has the title of a flag's group. On a command it has all titles, one on each line.
 const groupAnnotation = "flag_group"

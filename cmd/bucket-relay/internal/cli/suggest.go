@@ -38,7 +38,7 @@ func Suggest(args ...string) string { return quoteCommand(CommandLine(args...)) 
 func (c *Call) CommandLine(args ...string) string {
 	for _, name := range []string{"addr", "proxy"} {
 		// A value with @ may have a password.
-		if f := c.Cmd.Flag(name); c.Node != nil && f.Changed && !strings.Contains(f.Value.String(), "@") {
+		if f := c.Cmd.Flag(name); c.Node != nil && f != nil && f.Changed && !strings.Contains(f.Value.String(), "@") {
 			args = append(slices.Clip(args), "--"+name, f.Value.String())
 		}
 	}

@@ -45,6 +45,10 @@ func newFakeCollector(t *testing.T, id string, respond func(int, http.ResponseWr
 }
 
 func (f *fakeCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if isForWorker := r.Method == "RELAY-ASK" && r.URL.Path != "/"; isForWorker {
+		w.WriteHeader(http.StatusMethodNotAllowed)
+		return
+	}
 	f.mu.Lock()
 	key, _ := strconv.Unquote(r.Header.Get("Idempotency-Key"))
 	f.keys, f.last = append(f.keys, key), r.Header.Clone()

@@ -115,6 +115,7 @@ type Sender struct {
 	failingSince map[fsm.CollectorID]time.Time // start of each collector's failures without progress
 	retaining    []fsm.CollectorID             // the collectors whose receipts show acknowledge: processed
 	links        map[link.Endpoint]link.Link
+	workers      map[fsm.CollectorID]workerState
 }
 
 // Open returns a Sender for the configured cluster. It looks the cluster up first, so that a wrong
@@ -123,7 +124,12 @@ type Sender struct {
 // Open returns the source's error or, if the cluster does not exist, an error that lists the known
 // clusters.
 func Open(ctx context.Context, cfg Config) (*Sender, error) {
-	s := &Sender{cfg: cfg, failingSince: make(map[fsm.CollectorID]time.Time), links: make(map[link.Endpoint]link.Link)}
+	s := &Sender{
+		cfg:          cfg,
+		failingSince: make(map[fsm.CollectorID]time.Time),
+		links:        make(map[link.Endpoint]link.Link),
+		workers:      make(map[fsm.CollectorID]workerState),
+	}
 	if err := s.refreshLocked(ctx); err != nil {
 		return nil, err
 	}
@@ -195,7 +201,7 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 	var wg sync.WaitGroup
 	for _, candidates := range copies {
 		wg.Go(func() {
-			c := transmission{Sender: s, file: f, id: id, progress: progress, candidates: candidates}
+			c := transmission{Sender: s, file: f, id: id, progress: progress, candidates: s.preferWorking(ctx, candidates)}
 			receipt, err := c.run(ctx)
 			mu.Lock()
 			defer mu.Unlock()

@@ -258,8 +258,8 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 		changes = append(changes, setting("spool", scalar(path)))
 		c.Moved = append(c.Moved, Spool{s.Cluster, old.Spool})
 	}
-	if resetsAcknowledge(old, a.On[s.Cluster], a.Off[s.Cluster]) {
-		changes = append(changes, setting("acknowledge", ""))
+	if old.Acknowledge == config.AcknowledgePublished && slices.Contains(a.On[s.Cluster], config.OptionWorker) {
+		changes = append(changes, setting("acknowledge", "")) // an earlier no-processed would contradict the worker
 	}
 	choose := func(name, on, off string, had, has bool) {
 		value := off
@@ -276,6 +276,10 @@ func (c *Change) changeInbox(s Spool, old config.Collector, a Addition) error {
 		name, on, _ := strings.Cut(o.Setting, ": ")
 		had := old.HasOption(o.Name) || (isNew && slices.Contains(c.Token().Options[s.Cluster], o.Name))
 		keeps := had && !slices.Contains(a.Off[s.Cluster], o.Name)
+		if _, isNamed := a.options[name]; o.IsDefaultWithEach() && slices.Contains(a.Off[s.Cluster], o.Name) && !isNamed {
+			choose(name, o.Off, "", false, true)
+			continue
+		}
 		choose(name, on, o.Off, had, keeps || slices.Contains(a.On[s.Cluster], o.Name))
 		if keeps {
 			kept[s.Cluster] = append(kept[s.Cluster], o.Name)
@@ -455,13 +459,4 @@ func (c *Change) addModes(modes map[string]string) error {
 		}
 	}
 	return nil
-}
-
-// resetsAcknowledge reports whether an inbox's entry must lose its setting acknowledge. An earlier no-processed would
-// contradict a new worker, and an earlier processed is hidden for as long as the inbox is a worker.
-func resetsAcknowledge(old config.Collector, on, off []string) bool {
-	if old.Worker {
-		return slices.Contains(off, config.OptionProcessed)
-	}
-	return old.Acknowledge == config.AcknowledgePublished && slices.Contains(on, config.OptionWorker)
 }

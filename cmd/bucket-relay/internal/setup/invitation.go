@@ -156,6 +156,12 @@ func (inv Invitation) IsMember() bool { return inv.Keys != "" }
 // IsForWorkers reports whether the invitation is for the command work.
 func (inv Invitation) IsForWorkers() bool { return inv.rights().IsForWorkers() }
 
+// IsForStage reports whether a member has made the invitation for its own worker, as with work --from.
+func (inv Invitation) IsForStage() bool { return inv.rights().Expires.Equal(httpapi.StageExpiry()) }
+
+// TokenID returns the id of a site's token, or "".
+func (inv Invitation) TokenID() string { return inv.rights().ID }
+
 // AllOptions returns the options of the inboxes, including those in a site's token.
 func (inv Invitation) AllOptions() fsm.InboxOptions {
 	return inv.Options.Edited(inv.rights().Options, nil)

@@ -301,6 +301,7 @@ func (p *Plan) KeepInvitedOptions() {
 	}
 	for cluster, inToken := range p.rights().SendOptions {
 		invited := config.Options(inToken).Central() // an invitation must not name a file of this machine
+		delete(invited, config.OptionKeep)           // this site chooses its own archive
 		ofCopies := maps.Clone(invited)
 		delete(ofCopies, "ordered") // see UnorderedCopies
 		p.Local.Send = p.Local.Send.withDefaults(cluster, invited)

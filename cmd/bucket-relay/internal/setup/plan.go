@@ -32,7 +32,7 @@ type Plan struct {
 	Skipped  []string // the paths among them whose existing files are not sent
 
 	Local LocalOptions
-	Off   config.OptionsByCluster // the invitation's inbox options that this machine turns off
+	Off   config.OptionsByCluster // the inbox options that this machine turns off
 	// IsDirChosen makes the configuration record Dir, for later additions.
 	IsDirChosen bool
 
@@ -156,8 +156,11 @@ func (p Plan) configuration() string {
 	for i, s := range p.listedInboxes() {
 		var options []edit.Setting
 		for _, option := range config.InboxOptions() {
-			if name, value, _ := strings.Cut(option.Setting, ": "); slices.Contains(p.InboxOptions()[s.Cluster], option.Name) {
+			name, value, _ := strings.Cut(option.Setting, ": ")
+			if slices.Contains(p.InboxOptions()[s.Cluster], option.Name) {
 				options = append(options, setting(name, value))
+			} else if option.IsDefaultWithEach() && slices.Contains(p.Off[s.Cluster], option.Name) {
+				options = append(options, setting(name, option.Off))
 			}
 		}
 		if p.getsSubdirectories(p.Local.Collect, s) {
@@ -299,7 +302,8 @@ func (p Plan) listedInboxes() []Spool {
 	return slices.DeleteFunc(p.Inboxes(), func(s Spool) bool {
 		inToken := p.rights().Options[s.Cluster]
 		turnsOff := slices.ContainsFunc(p.Off[s.Cluster], func(option string) bool { return slices.Contains(inToken, option) })
-		if turnsOff || p.Local.Collect.needsEntry(s, p.Subdirectories || p.byDefault.isForManaged) {
+		declinesDefault := config.RetainOption(p.Off[s.Cluster]) != ""
+		if turnsOff || declinesDefault || p.Local.Collect.needsEntry(s, p.Subdirectories || p.byDefault.isForManaged) {
 			return false
 		}
 		return p.isDerived(s, keyring.ScopeCollect, p.CollectDirs) &&

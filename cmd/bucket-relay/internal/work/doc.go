@@ -10,11 +10,17 @@
 // Twice a second, it removes the empty directories of jobs and results, and stops with an error if its directory is gone.
 // Its logs are small, so a trace finds only about the last thousand jobs there.
 //
+// # Syncs
+//
+// A worker omits the syncs for its jobs and results, which would cost more than a short job. After a power cut, the next
+// worker keeps the identity and discards the rest, and the senders deliver the jobs again. The worker syncs its directory
+// once, and from then on each step, when it may have the only copy of a file, or keeps its directory at a stop.
+//
 // # Stopping
 //
 // The order of the steps decides how many jobs run twice:
 //
-//  1. The worker drains its inbox in the table, and takes no more files. The senders withdraw the unread ones.
+//  1. The worker drains its inbox in the table, and takes no more files. The senders recall the unread ones.
 //  2. The running commands finish, or are terminated after the grace period.
 //  3. The results leave the outbox, and the senders confirm the outcomes. They would repeat a job otherwise.
 //  4. The worker leaves the table, which moves its remaining jobs at once, and removes its directory.

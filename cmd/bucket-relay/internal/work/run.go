@@ -73,6 +73,10 @@ func openWorker(ctx context.Context, cfg Config, servers []string) (*worker, err
 	if err != nil {
 		return nil, err
 	}
+	cfg.Environment.Syncs, err = d.deferSyncs(cfg.Notify)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("cannot work in %s: %w", d.path, err), d.release())
+	}
 	n, err := cfg.Environment.Open(context.WithoutCancel(ctx), site, cfg.Version, cfg.Log)
 	if err != nil && d.isResumed {
 		return nil, errors.Join(fmt.Errorf("cannot resume %s: %w", d.path, err), d.release())
@@ -142,6 +146,7 @@ func (w *worker) eachConfig(linger func()) each.Config {
 	}
 	cfg.ScratchParent = w.dir.path
 	cfg.Cache = w.node.Worker().Cache()
+	cfg.Syncs = w.cfg.Environment.Syncs
 	cfg.Linger = linger
 	cfg.Report = func(r each.Result) {
 		w.lastJob.Store(new(time.Now()))
@@ -170,7 +175,7 @@ func (w *worker) watch(ctx context.Context) error {
 		default:
 		}
 		if cause := w.rejection(); cause != "" {
-			return rejected(cause)
+			return rejected(w.cfg.Invitation, cause)
 		}
 		if err := w.dir.check(); err != nil {
 			return err
@@ -258,7 +263,7 @@ func (w *worker) end() error {
 		err = fmt.Errorf("%w; it has stopped waiting: %w", err, w.unsettled)
 	}
 	kept := fmt.Errorf("%w %s: %w; %s", ErrKept, w.dir.path, err, remedy)
-	return errors.Join(kept, closeErr, w.dir.release())
+	return errors.Join(kept, closeErr, w.cfg.Environment.Syncs.End(), w.dir.release())
 }
 
 func withinRequestTimeout(do func(context.Context) error) error {

@@ -63,8 +63,31 @@ func TestReturningWorkerLeavesItsOldJobsAlone(t *testing.T) {
 	}
 }
 
-// The restarted sender cannot know that the job has moved to the silent worker.
-func TestWorkerThatMissesTheSearchOfItsSenderDeletesTheJob(t *testing.T) {
+func TestWorkerKeepsOnlyItsIdentityAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	for _, outage := range []time.Duration{restartDelay, 2 * lease} {
+		simnet.Run(t, outage.String(), func(t *testing.T) {
+			f := newFarm(t, 1, 1)
+			for range 4 {
+				f.submit(healthy, time.Second)
+			}
+			m := f.awaitRun(1)
+			name := m.process.Load().site.Name
+			if len(glob(m.dir, "*/"+unsyncedFile)) != 1 {
+				t.Fatal("a new worker syncs its jobs")
+			}
+			m.faults <- fault{losesPower, outage}
+			f.awaitOutcomes(outage + time.Minute)
+			f.awaitAllOK(3 * time.Minute)
+			if p := m.process.Load(); p.site.Name != name || p.cfg.Environment.Syncs != nil || len(glob(m.dir, "*/"+unsyncedFile)) > 0 {
+				t.Errorf("%s has returned as %s, or still omits its syncs", name, p.site.Name)
+			}
+		})
+	}
+}
+
+// The restarted sender has no receipt for the job at the silent worker.
+func TestWorkerThatMissesTheRestartOfItsSenderDeletesTheJob(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		f := newFarm(t, 1, 2)
@@ -88,8 +111,8 @@ func TestJobOfAWorkerThatNeverRespondsToARestartedSenderIsNotStranded(t *testing
 	})
 }
 
-// After the first restart, the job is in doubt at its dead worker, and goes to a stand-in.
-func TestRestartedSenderFindsAJobAtAStandIn(t *testing.T) {
+// After the first restart, the job is in doubt at its dead worker, and goes to the other.
+func TestRestartedSenderCancelsAJobThatWasInDoubt(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		f := newFarm(t, 1, 2)
@@ -105,8 +128,7 @@ func TestRestartedSenderFindsAJobAtAStandIn(t *testing.T) {
 	})
 }
 
-// The job is in the queue of a worker that has left, and the search for it waits for a silent worker.
-func TestSearchForAJobRaisesNoAlarm(t *testing.T) {
+func TestJobOfASilentWorkerRaisesNoAlarmAfterARestart(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
 		f := newFarm(t, 1, 2)

@@ -64,7 +64,17 @@ type jobCommand func(m *machine, kill context.Context, p *process, a command.Att
 // newFarm starts the hub and the workers, and checks the properties of every job. Call it in [simnet.Test].
 func newFarm(t *testing.T, slots int, poolSizes ...int) *farm {
 	t.Helper()
-	f := startFarm(t, []*member{{host: hubHost, settings: hubSettings}}, (*machine).runCommand, slots, poolSizes...)
+	return newMixedFarm(t, slots, 0, poolSizes...)
+}
+
+// newMixedFarm is newFarm with further members, which are lasting workers of the first pool.
+func newMixedFarm(t *testing.T, slots, lasting int, poolSizes ...int) *farm {
+	t.Helper()
+	members := []*member{{host: hubHost, settings: hubSettings}}
+	for i := range lasting {
+		members = append(members, &member{host: fmt.Sprint("first-member-", i), settings: lastingSettings})
+	}
+	f := startFarm(t, members, (*machine).runCommand, slots, poolSizes...)
 	var observing sync.WaitGroup
 	observing.Go(func() { f.observeLoop(t.Context()) })
 	t.Cleanup(observing.Wait)
@@ -83,6 +93,11 @@ func startFarm(t *testing.T, members []*member, command jobCommand, slots int, p
 		invitation := f.invite(pool)
 		for i := range size {
 			f.machines = append(f.machines, newMachine(f, fmt.Sprint(poolNames[pool], "-", i), pool, invitation))
+		}
+	}
+	for _, m := range members {
+		if m.settings == lastingSettings {
+			f.machines = append(f.machines, newLastingMachine(m))
 		}
 	}
 	f.awaitWorkers()

@@ -17,6 +17,7 @@ import (
 type scenario struct {
 	seed        uint64
 	pools       []int // their sizes
+	lasting     int   // members that serve the first pool with each
 	slots       int
 	kinds       []jobKind // of the jobs that are not healthy
 	poison      jobKind   // of one job
@@ -78,9 +79,34 @@ func TestSenderOwnsEveryJob(t *testing.T) {
 	}
 }
 
+// Three members share a pool with a machine of work. Two of them run each.
+func TestBothKindsOfRunnerShareAPool(t *testing.T) {
+	tier.NoRace(t)
+	for seed := range tier.Sample[uint64](t, 1, 12) {
+		s := scenario{
+			seed:        seed,
+			pools:       []int{1},
+			lasting:     2,
+			slots:       1 + int(seed%2),
+			kinds:       []jobKind{failing, invalid, failingOnOne},
+			poison:      healthy,
+			faults:      []faultKind{isCutOff, resumes, isReplaced, getsSIGTERM},
+			restartsHub: true,
+		}
+		if seed%4 == 3 { // no outage excuses a repetition
+			s.faults = []faultKind{getsSIGTERM}
+			s.restartsHub = false
+		}
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			t.Parallel()
+			simnet.Test(t, s.run)
+		})
+	}
+}
+
 func (s scenario) run(t *testing.T) {
 	t.Logf("%+v", s)
-	f := newFarm(t, s.slots, s.pools...)
+	f := newMixedFarm(t, s.slots, s.lasting, s.pools...)
 	s.storm(f)
 	f.awaitOutcomes(20 * time.Minute)
 	for i, j := range f.listFailed() {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +28,7 @@ type machine struct {
 	pool       int
 	dir        string // the flag --dir
 	invitation setup.Invitation
+	member     *member    // the node of a lasting worker; nil for work
 	faults     chan fault // the supervisor receives from it while the worker is healthy
 
 	process  atomic.Pointer[process] // nil between two processes
@@ -34,9 +37,10 @@ type machine struct {
 	isReplaced atomic.Bool
 }
 
-// process is one run of the command work.
+// process is one run of the command work or each.
 type process struct {
 	*worker
+	isLasting  bool               // it is each, and worker has only the next cluster
 	stop, kill context.CancelFunc // the first and the second signal
 	ended      chan struct{}      // closed when worker.work has returned
 	poison     chan fault         // capacity 1; what a job does to the process
@@ -60,12 +64,14 @@ const (
 	isCutOff     faultKind = "is cut off"
 	resumes      faultKind = "is killed, and resumes its directory"
 	isReplaced   faultKind = "is killed, and replaced"
+	losesPower   faultKind = "loses power, and with it the content of its unsynced files"
 	getsSIGTERM  faultKind = "gets SIGTERM"
 	losesItsJobs faultKind = "loses its unread jobs to a cleaner"
 )
 
 const (
 	tries        = 3
+	grace        = 5 * time.Second
 	restartDelay = 2 * time.Second
 	commandStep  = 100 * time.Millisecond
 )
@@ -107,28 +113,15 @@ func (m *machine) superviseLoop(ctx context.Context) {
 // start does what the command work does with its default flags, and [Run] before its end.
 func (m *machine) start(ctx context.Context) error {
 	p := &process{ended: make(chan struct{}), poison: make(chan fault, 1)}
-	notify := func(text string) { m.farm.logf("%s says: %s", m.host, text) }
 	cfg := Config{
 		Invitation:   m.invitation,
 		Dir:          m.dir,
 		FlushTimeout: 10 * time.Minute,
 		Version:      "test",
 		Log:          m.farm.logger(m.host),
-		Notify:       notify,
+		Notify:       m.say,
 		Environment:  m.farm.environment(m.host),
-		Each: each.Config{
-			Command:        []string{os.Args[0], "{}", "{result}"}, // any program that exists
-			Parallel:       m.farm.slots,
-			Tries:          tries,
-			Grace:          5 * time.Second,
-			Subdirectories: true,
-			SendErrors:     true,
-			HasResults:     true,
-			Report:         func(each.Result) {},
-			OnError:        func(err error) { notify(err.Error()) },
-			Poller:         simnet.Poll,
-			RunCommand:     func(kill context.Context, a command.Attempt) command.Exit { return m.farm.command(m, kill, p, a) },
-		},
+		Each:         m.eachConfig(p),
 	}
 	if m.farm.mayDrop.Load() {
 		cfg.Each.Empty = each.EmptyDrop
@@ -170,11 +163,14 @@ func (m *machine) suffer(ctx context.Context, p *process, fault fault) {
 		await.Sleep(ctx, fault.lasts)
 		f.Rejoin(m.host)
 		m.isAsleep.Store(false)
-	case resumes, isReplaced:
+	case resumes, isReplaced, losesPower:
 		defer f.beginOutage(m.host, what, outageDown)()
 		f.kill(m.host, m.dir, func() { m.abort(p) })
 		if fault.kind == isReplaced {
 			m.removeAll("*")
+		}
+		if fault.kind == losesPower {
+			m.tearUnsynced()
 		}
 		await.Sleep(ctx, fault.lasts)
 		f.reconnect(m.host)
@@ -189,6 +185,22 @@ func (m *machine) suffer(ctx context.Context, p *process, fault fault) {
 		f.logf("%s %s", m.host, fault.kind)
 		p.wasCleaned.Store(true)
 		f.whileQuiet(func() { m.removeAll("*/jobs/job*") })
+	}
+}
+
+// tearUnsynced empties the jobs, the results and their records, and makes the next start look like one after a reboot.
+func (m *machine) tearUnsynced() {
+	for _, marker := range glob(m.dir, "*/"+unsyncedFile) {
+		m.farm.wantNoError(os.WriteFile(marker, []byte("an earlier boot"), 0o600))
+		d := dir{path: filepath.Dir(marker)}
+		for _, top := range []string{d.inbox(), d.outbox()} {
+			m.farm.wantNoError(filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+				if err != nil || !e.Type().IsRegular() {
+					return err
+				}
+				return os.Truncate(path, 0)
+			}))
+		}
 	}
 }
 
@@ -298,13 +310,39 @@ func (m *machine) problem() string {
 	if p == nil {
 		return "no worker runs"
 	}
+	if p.isLasting {
+		return m.member.problem()
+	}
 	status := p.node.Status()
-	awaitsTrial := status.Status == httpapi.StatusWaiting && strings.Contains(status.Why, "keeps failing")
-	if status.Status != httpapi.StatusOK && !awaitsTrial {
+	if !isHealthy(status.Standing) {
 		return fmt.Sprintf("%+v", status.Standing)
 	}
-	if jobs, err := p.node.Worker().Jobs(); err != nil || jobs.Unfinished+jobs.Sending+jobs.Withdrawn > 0 {
+	if jobs, err := p.node.Worker().Jobs(); err != nil || jobs.Unfinished+jobs.Sending+jobs.Unverified > 0 {
 		return fmt.Sprintf("%+v, %v", jobs, err)
 	}
 	return ""
+}
+
+// eachConfig has the default flags of each and work.
+func (m *machine) eachConfig(p *process) each.Config {
+	return each.Config{
+		Command:        []string{os.Args[0], "{}", "{result}"}, // any program that exists
+		Parallel:       m.farm.slots,
+		Tries:          tries,
+		Grace:          grace,
+		Subdirectories: true,
+		SendErrors:     true,
+		HasResults:     true,
+		Report:         func(each.Result) {},
+		OnError:        func(err error) { m.say(err.Error()) },
+		Poller:         simnet.Poll,
+		RunCommand:     func(kill context.Context, a command.Attempt) command.Exit { return m.farm.command(m, kill, p, a) },
+	}
+}
+
+func (m *machine) say(text string) { m.farm.logf("%s says: %s", m.host, text) }
+
+func isHealthy(s httpapi.Standing) bool {
+	awaitsTrial := s.Status == httpapi.StatusWaiting && strings.Contains(s.Why, "keeps failing")
+	return s.Status == httpapi.StatusOK || awaitsTrial
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -116,4 +117,12 @@ func (m *member) restart(isKilled bool, pause time.Duration) {
 	f.reconnect(m.host)
 	m.start()
 	m.awaitReady()
+}
+
+// problem returns "" if a lasting worker is healthy, and has nothing left of any job.
+func (m *member) problem() string {
+	if standing := m.node.Load().Status().Standing; !isHealthy(standing) {
+		return fmt.Sprintf("%+v", standing)
+	}
+	return strings.Join(slices.Concat(glob(m.dir, "in/job*"), glob(m.dir, "in/.relay/each/*/*job*"), glob(m.dir, "in/.relay/each/*/*/*job*")), " ")
 }

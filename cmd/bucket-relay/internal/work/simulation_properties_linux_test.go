@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	maxRuns = 10 // of a job that stops its workers
+	maxRuns = 14 // of a job that stops its workers: nine that its sender has counted, and five kills of one worker
 	// lease is how long a worker acts on the last word of its sender, and patience is how long it then waits for another.
 	lease    = fsm.DefaultFailoverAfter
 	patience = 90 * time.Second
@@ -80,7 +80,7 @@ func (rec *record) wantBoundedRuns() {
 			}
 		}
 		isReported := !rec.isDisturbed(r, r.began.Add(-inFlight), r.ended.Add(inFlight))
-		if r.outcome == runFailed && isReported && !rec.mayBeForgotten(r) {
+		if r.outcome == runFailed && !r.process.isLasting && isReported && !rec.mayBeForgotten(r) {
 			attempts[r.input]++
 			if attempts[r.input] == tries+1 {
 				rec.errorf("%s is attempt number %d", r, tries+1)
@@ -159,10 +159,10 @@ func (rec *record) checkAlarm(failed int, standing httpapi.Standing) {
 
 // A worker does nothing that its sender has settled.
 
-// wantNothingAfterSettlement checks the workers of the first pool, whose sender is the hub.
+// wantNothingAfterSettlement checks the workers of the first pool, whose sender is the hub. Only work has leases.
 func (rec *record) wantNothingAfterSettlement() {
 	for _, r := range rec.runs {
-		if r.input.from != nil {
+		if r.input.from != nil || r.process.isLasting {
 			continue
 		}
 		if isLate(r.began, r.settledAtBegin) && !rec.mayBeginUnasked(r) {

@@ -103,7 +103,7 @@ const (
 // expired, or a member rejects it. The node keeps trying the others, because a worker may start before its network.
 func findServers(ctx context.Context, cfg Config) ([]string, error) {
 	if cause := expiryOf(cfg.Invitation).cause(); cause != "" {
-		return nil, rejected(cause)
+		return nil, rejected(cfg.Invitation, cause)
 	}
 	plan := setup.Plan{Invitation: cfg.Invitation}
 	access, err := launch.InvitedAccess(plan)
@@ -122,7 +122,7 @@ func findServers(ctx context.Context, cfg Config) ([]string, error) {
 	for i, err := range errs {
 		switch {
 		case launch.IsRejection(err):
-			return nil, rejected(err.Error())
+			return nil, rejected(cfg.Invitation, err.Error())
 		case err != nil:
 			silent = append(silent, servers[i])
 			causes = append(causes, err.Error())
@@ -152,6 +152,9 @@ func (e expiry) cause() string {
 	return "it expired at " + e.at.UTC().Format(time.RFC3339)
 }
 
-func rejected(cause string) error {
+func rejected(inv setup.Invitation, cause string) error {
+	if inv.IsForStage() {
+		return fmt.Errorf("the network rejects the token of this stage: %s; repeat the command that has started it", cause)
+	}
 	return fmt.Errorf("the network rejects the invitation: %s; create another with 'bucket-relay invite NAME --work CLUSTER' on a member", cause)
 }

@@ -1,121 +1,126 @@
 package balance
 
 import (
-	"slices"
+	"fmt"
+	"math"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// busy returns a worker that runs one file, and needs pace for each.
-func busy(unread int, pace time.Duration) Worker {
-	return Worker{Unread: unread, Running: 1, Pace: pace, Horizon: time.Second}
-}
-
-func idle(pace time.Duration) Worker { return Worker{Pace: pace, Horizon: time.Second} }
-
-func (w Worker) in(s State) Worker {
-	w.State = s
-	return w
-}
-
-func (w Worker) draining() Worker {
-	w.IsDraining = true
-	return w
-}
-
-func (w Worker) stalled(d time.Duration) Worker {
-	w.Stall = d
-	return w
-}
-
-func TestSharesLevelTheMostSuitableWorkers(t *testing.T) {
+func TestAssign(t *testing.T) {
+	idle := Worker{Slots: 1, Limit: 100}
+	with := func(change func(*Worker)) Worker {
+		w := idle
+		change(&w)
+		return w
+	}
+	busy := with(func(w *Worker) { w.Running = 1 })
+	stopped := with(func(w *Worker) { w.State = Stopped })
+	local := with(func(w *Worker) { w.IsLocal = true })
+	fast := func(unread int) Worker {
+		return Worker{Slots: 1, Limit: 33, Running: 1, Unread: unread, LastJob: 100 * time.Millisecond}
+	}
+	slow := Worker{Slots: 1, Limit: 2, Running: 1, LastJob: 5 * time.Second}
 	for name, c := range map[string]struct {
 		workers []Worker
-		files   int
-		want    []Share
+		jobs    int
+		want    string
 	}{
-		"one file":               {[]Worker{{Unread: 2}, {Running: 1}}, 1, []Share{{1, 1}, {0, 0}}},
-		"a backlog":              {[]Worker{{Unread: 10}, {Unsent: 4}, {Unread: 99}}, 20, []Share{{1, 13}, {0, 7}, {2, 0}}},
-		"a tie":                  {[]Worker{busy(0, 9).stalled(99), busy(0, 9), busy(0, 9).stalled(8)}, 1, []Share{{2, 1}, {1, 1}, {0, 1}}},
-		"a failing worker":       {[]Worker{{State: Failing}, {Unread: 50}}, 5, []Share{{1, 5}}},
-		"a trial":                {[]Worker{{State: OnTrial}, {Unread: 50}}, 5, []Share{{0, 1}, {1, 0}}},
-		"a trial that has begun": {[]Worker{{State: OnTrial, Unsent: 1}, {Unread: 50}}, 5, []Share{{1, 5}}},
-		"a local worker":         {[]Worker{{IsLocal: true}, {Unread: 50}}, 5, []Share{{1, 5}}},
-		"only the local works":   {[]Worker{{IsLocal: true}, {State: Stopped}}, 5, []Share{{0, 5}}},
-		"none works":             {[]Worker{{State: Failing}, {State: Stopped}}, 5, []Share{{1, 5}}},
+		"slots get equally many jobs":        {[]Worker{idle, with(func(w *Worker) { w.Slots = 3 })}, 8, "[{0 2} {1 6}]"},
+		"no share exceeds the room":          {[]Worker{{Limit: 4, Unread: 1, Running: 1, Unsent: 1}, {Limit: 1, Running: 1}}, 50, "[{0 1}]"},
+		"a free slot comes first":            {[]Worker{busy, local}, 1, "[{1 1} {0 1}]"},
+		"a local worker only fills slots":    {[]Worker{local, idle}, 20, "[{1 10} {0 1}]"},
+		"a stopped worker gets nothing":      {[]Worker{stopped, {Limit: 1, Running: 1}}, 5, "[]"},
+		"unless no worker has a consumer":    {[]Worker{stopped, with(func(w *Worker) { w.State = Failing })}, 5, "[{0 5}]"},
+		"a trial is one job":                 {[]Worker{{Slots: 4, Limit: 8, State: OnTrial}}, 5, "[{0 1}]"},
+		"a slow worker only fills slots":     {[]Worker{{Slots: 2, Limit: 8, Running: 1, IsSlow: true}}, 5, "[{0 1}]"},
+		"a backlog waits for a large refill": {[]Worker{fast(20)}, 500, "[]"},
+		"which is due at half of the spares": {[]Worker{fast(16)}, 500, "[{0 16}]"},
+		"a few jobs do not wait":             {[]Worker{fast(20)}, 3, "[{0 3}]"},
+		"the last jobs are divided evenly":   {[]Worker{{Slots: 1, Limit: 500, Unread: 100, LastJob: time.Millisecond}, fast(32)}, 40, "[]"},
+		"a slow worker shares a backlog":     {[]Worker{fast(0), slow}, 500, "[{0 32} {1 1}]"},
+		"but not its end":                    {[]Worker{fast(0), slow}, 20, "[{0 16}]"},
+		"a draining worker gets no more job": {[]Worker{with(func(w *Worker) { w.IsDraining = true })}, 5, "[]"},
 	} {
-		if got := Shares(c.workers, c.files); !slices.Equal(got, c.want) {
-			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		if got := fmt.Sprint(Assign(c.workers, c.jobs)); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
 }
 
-// move is an Offer without its reach.
-type move struct{ donor, files int }
-
-func movesToFirst(workers []Worker) (moves []move) {
-	for _, o := range Offers(workers, 0, 30*time.Second) {
-		moves = append(moves, move{o.Donor, o.Files})
+func TestRecallFrom(t *testing.T) {
+	idle := Worker{Slots: 1, Limit: 100, Idle: minIdle}
+	busy := Worker{Slots: 1, Limit: 2, Running: 1}
+	loaded := Worker{Slots: 1, Limit: 100, Running: 1, Unread: 10, Retrying: 2}
+	with := func(change func(*Worker)) Worker {
+		w := loaded
+		change(&w)
+		return w
 	}
-	return moves
-}
-
-func TestOffersToTheFirstWorker(t *testing.T) {
-	const s, ms = time.Second, time.Millisecond
+	in := func(s State) Worker { return with(func(w *Worker) { w.State = s }) }
 	for name, c := range map[string]struct {
-		workers []Worker
-		want    []move
+		from, other   Worker
+		hasUnassigned bool
+		want          Recall
 	}{
-		"it has enough":                {[]Worker{busy(1, s), busy(100, s)}, nil},
-		"it is about to run out":       {[]Worker{busy(0, s), busy(100, s)}, []move{{1, 1}}},
-		"it is fast":                   {[]Worker{idle(125 * ms), busy(100, s)}, []move{{1, 8}}},
-		"it is very fast":              {[]Worker{idle(time.Nanosecond), busy(9999, s)}, []move{{1, MaxMove}}},
-		"it hangs":                     {[]Worker{busy(0, s).stalled(time.Hour), busy(100, s)}, nil},
-		"it is stopped":                {[]Worker{idle(s).in(Stopped), busy(100, s)}, nil},
-		"the gain is small":            {[]Worker{busy(0, time.Minute), busy(1, time.Minute)}, nil},
-		"it is idle, though slower":    {[]Worker{idle(time.Hour), busy(1, time.Minute)}, []move{{1, 1}}},
-		"the wait is a few files":      {[]Worker{idle(s), busy(2, s)}, nil},
-		"the donor is nearly done":     {[]Worker{idle(ms), busy(100, ms)}, nil},
-		"the donor is unsure":          {[]Worker{idle(s), busy(100, s).in(Unsure)}, nil},
-		"lost files move as needed":    {[]Worker{idle(s), busy(9, s), busy(99, s), busy(5, s).in(Lost)}, []move{{3, 1}, {2, 1}, {1, 1}}},
-		"lost files wait for a need":   {[]Worker{busy(9, s), busy(5, s).in(Lost)}, nil},
-		"a drain does not wait":        {[]Worker{busy(9, s), busy(9, s), busy(40, s).draining()}, []move{{2, 20}}},
-		"a begun file stays at first":  {[]Worker{idle(s), busy(0, s).in(Stopped)}, nil},
-		"a begun file moves later":     {[]Worker{idle(s), busy(0, s).in(Abandoned)}, []move{{1, 1}}},
-		"the last file is stalled":     {[]Worker{idle(s), busy(0, s).stalled(time.Minute)}, []move{{1, 1}}},
-		"a drain ends with it":         {[]Worker{idle(s), busy(0, s).stalled(time.Minute).draining()}, []move{{1, 1}}},
-		"the last file is a long job":  {[]Worker{idle(time.Minute), busy(0, s).stalled(time.Minute)}, nil},
-		"no job's length is known yet": {[]Worker{idle(0), busy(0, 0).stalled(time.Minute)}, []move{{1, 1}}},
+		"an idle worker gets half":          {loaded, idle, false, Recall{Jobs: 5, MayRecur: true}},
+		"a slot that has just become free":  {loaded, Worker{Slots: 1, Limit: 2}, false, Recall{MayRecur: true}},
+		"unassigned jobs fill a free slot":  {loaded, idle, true, Recall{MayRecur: true}},
+		"a job that is about to begin":      {Worker{Slots: 1, Limit: 2, Unread: 1}, idle, false, Recall{MayRecur: true}},
+		"a slow worker beside a backlog":    {with(func(w *Worker) { w.IsSlow = true }), busy, true, Recall{Jobs: 10, MayRecur: true}},
+		"a stopped worker":                  {in(Stopped), busy, true, Recall{Jobs: 10}},
+		"an abandoned worker":               {in(Abandoned), busy, true, Recall{Jobs: math.MaxInt, Reach: Begun}},
+		"a failing worker":                  {in(Failing), busy, true, Recall{Jobs: 12, Reach: Retries, MayRecur: true}},
+		"a lost worker":                     {in(Lost), busy, true, Recall{Jobs: math.MaxInt, Reach: All}},
+		"a lost worker without a successor": {in(Lost), in(Stopped), false, Recall{}},
+		"a draining worker without one":     {with(func(w *Worker) { w.IsDraining = true }), in(Lost), false, Recall{Jobs: 12, Reach: Retries}},
+		"a consumer that has never run":     {Worker{Limit: 2, Running: 1, Stall: time.Minute}, idle, false, Recall{Jobs: 1, IsStalled: true}},
+		"a job as long as the others": {
+			Worker{Limit: 2, Running: 1, Stall: time.Hour}, Worker{Limit: 2, Idle: minIdle, LastJob: time.Hour}, false, Recall{MayRecur: true},
+		},
+		"a silent worker": {in(Unsure), idle, false, Recall{}},
 	} {
-		if got := movesToFirst(c.workers); !slices.Equal(got, c.want) {
-			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		demand := DemandOf([]Worker{c.from, c.other}, c.hasUnassigned, time.Minute)
+		if got := demand.RecallFrom(c.from); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
 }
 
-func TestGaugeCountsOnlyTimeWithWork(t *testing.T) {
-	var g Gauge
-	now := time.Unix(1, 0)
-	observe := func(after time.Duration, running, finished int) {
-		now = now.Add(after)
-		g.Observe(spool.Load{Running: running, Finished: finished, State: spool.ConsumerWorking}, now)
-	}
-	observe(0, 1, 500)
-	observe(4*time.Second, 0, 502)
-	observe(time.Hour, 1, 502)
-	g.Expire()
-	observe(time.Hour, 1, 503)
-	observe(time.Second, 1, 0) // the worker has restarted
-	if w := g.Worker(time.Minute); w.Pace != 2*time.Second || w.Stall != time.Second {
-		t.Errorf("got %+v", w)
-	}
-}
-
-func TestPortionIsAnEqualPartOfTheUnsentFiles(t *testing.T) {
-	workers := []Worker{{Unsent: 10}, {Unread: 500}, {State: Stopped}}
-	if got := Portion(workers, 0, 90); got != 40 {
-		t.Errorf("got %d, want 40", got)
+func TestWorkerGetsNoSpareJobUntilItKeepsUpAgain(t *testing.T) {
+	hung := spool.Load{Slots: 1, Running: 1, Unread: 1, State: spool.ConsumerWorking}
+	frozen := spool.Load{Slots: 1, Unread: 1, State: spool.ConsumerWorking}
+	for name, c := range map[string]struct {
+		load      spool.Load
+		stall     time.Duration
+		overtaken int
+		want      bool
+	}{
+		"a long job beside equal workers": {hung, time.Hour, 8, false},
+		"a short pause":                   {hung, time.Second, 1000, false},
+		"an overtaken job":                {hung, minOvertakenStall, 9, true},
+		"a frozen consumer":               {frozen, longWait, 0, true},
+	} {
+		var g Gauge
+		now := time.Now()
+		g.Observe(c.load, now)
+		g.Observe(c.load, now.Add(c.stall))
+		g.Overtake(c.overtaken, 4)
+		isHeldUp := func() bool {
+			w := g.Worker(now, time.Minute)
+			return w.IsSlow || w.IsFrozen
+		}
+		if got := isHeldUp(); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+		for range 2 {
+			c.load.Finished++
+			g.Observe(c.load, now.Add(c.stall))
+		}
+		if isHeldUp() {
+			t.Errorf("%s: the worker is still held up after a short job", name)
+		}
 	}
 }

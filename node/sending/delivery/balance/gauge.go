@@ -1,80 +1,97 @@
 package balance
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// decay is the weight of the earlier measurements of a pace, each time the worker finishes files.
-const decay = 0.75
+const (
+	// assumedLimit is the limit of a worker that states none.
+	assumedLimit = 1024
+	// minOvertakenStall keeps the pause of a busy machine from making a worker with very short jobs slow.
+	minOvertakenStall = 10 * time.Second
+)
 
 // Gauge follows the loads of one worker. The zero value knows nothing.
 type Gauge struct {
-	load     spool.Load
-	at       time.Time // when load was observed; zero if it is outdated
-	stall    time.Duration
-	skipping time.Duration // how long the worker has begun no file, although it has had unread files and a free slot
-	untaken  int           // see TakeFinished
+	load      spool.Load
+	at        time.Time // when load was observed; zero if it is outdated
+	stall     time.Duration
+	idleSince time.Time // zero unless the load has a free slot
 
-	hasStalled bool // see Worker.HasStalled
+	untaken   int // see TakeFinished
+	overtaken int // the jobs that the pool has finished during the stall
+	lastJob   time.Duration
 
-	busySeconds, finished float64 // decaying sums, whose quotient is the pace
+	isOvertaken, wasOvertaken bool // during the present stall, and the last one that a job has ended
+	isFrozen                  bool
 }
 
-// Observe records a load, and reports whether it differs from the last one.
-func (g *Gauge) Observe(load spool.Load, now time.Time) (isNews bool) {
+// Observe records a load.
+func (g *Gauge) Observe(load spool.Load, now time.Time) {
 	last := g.load
-	elapsed := max(0, now.Sub(g.at))
-	finished := 0
-	if g.IsCurrent() {
-		finished = max(0, load.Finished-last.Finished)
-	}
-	g.untaken += finished
-	g.hasStalled = g.hasStalled && finished == 0
 	isActive := last.State == spool.ConsumerWorking || last.State == spool.ConsumerOnTrial
 	if isActive && last.Unread+last.Running > 0 {
-		g.stall += elapsed
+		g.stall += max(0, now.Sub(g.at))
 	}
-	if finished > 0 && g.stall > 0 {
-		g.busySeconds = decay*g.busySeconds + g.stall.Seconds()
-		g.finished = decay*g.finished + float64(finished)
-		g.stall = 0
+	if finished := load.Finished - last.Finished; g.IsCurrent() && finished > 0 {
+		g.untaken += finished
+		g.lastJob = cmp.Or(g.stall, g.lastJob)
+		g.wasOvertaken = g.isOvertaken
+		g.isFrozen = false
+		g.endStall()
 	}
 	if load.Unread+load.Running == 0 {
-		g.stall = 0
+		g.endStall()
 	}
-	hasBegunNone := finished == 0 && load.Running <= last.Running
-	if isActive && hasBegunNone && canBegin(last) && canBegin(load) {
-		g.skipping += elapsed
-	} else {
-		g.skipping = 0
+	if g.stall >= longWait && canBegin(last) && canBegin(load) {
+		g.isFrozen = true
+	}
+	g.idleSince = cmp.Or(g.idleSince, now)
+	if load.Unread+load.Running >= max(1, load.Slots) {
+		g.idleSince = time.Time{}
 	}
 	g.load = load
 	g.at = now
-	last.StoppedFor = load.StoppedFor
-	return load != last
 }
 
-// RecordStall records that the worker has given up a stalled file.
-func (g *Gauge) RecordStall() { g.hasStalled = true }
+func (g *Gauge) endStall() {
+	g.stall = 0
+	g.overtaken = 0
+	g.isOvertaken = false
+}
 
-// canBegin reports whether a worker has an unread file and a free slot.
+// Freeze records that a job was recalled for which the worker's consumer may have hung.
+func (g *Gauge) Freeze() { g.isFrozen = true }
+
+// canBegin reports whether a worker has an unread job and a free slot.
 func canBegin(load spool.Load) bool { return load.Unread > 0 && load.Running < load.Slots }
 
-// TakeFinished returns the number of files that the worker has finished since the last call.
+// TakeFinished returns the number of jobs that the worker has finished since the last call.
 func (g *Gauge) TakeFinished() int {
 	n := g.untaken
 	g.untaken = 0
 	return n
 }
 
-// Expire forgets the counts, because the sender stops following them. It keeps the pace, the slots and the consumer's state.
+// Overtake records that the pool has finished some jobs, and how many are unfinished at its workers. A worker is slow
+// once the pool has finished twice that number during its stall. Equal workers differ by less.
+func (g *Gauge) Overtake(finished, unfinished int) {
+	if g.stall == 0 {
+		return
+	}
+	g.overtaken += finished
+	if g.stall >= minOvertakenStall && g.overtaken > 2*unfinished {
+		g.isOvertaken = true
+	}
+}
+
+// Expire forgets the counts, because the sender stops following them. It keeps what it knows of the consumer.
 func (g *Gauge) Expire() {
-	g.load = spool.Load{Slots: g.load.Slots, State: g.load.State, Limit: g.load.Limit, Tries: g.load.Tries}
-	g.at = time.Time{}
-	g.stall = 0
-	g.skipping = 0
+	load := spool.Load{Slots: g.load.Slots, State: g.load.State, Limit: g.load.Limit, Tries: g.load.Tries}
+	*g = Gauge{load: load, lastJob: g.lastJob, isFrozen: g.isFrozen}
 }
 
 // Load returns the last load, without the counts that have expired.
@@ -84,25 +101,26 @@ func (g *Gauge) Load() spool.Load { return g.load }
 func (g *Gauge) IsCurrent() bool { return !g.at.IsZero() }
 
 // Worker returns the fields of a Worker that follow from its loads. The worker is [Abandoned] after its consumer has been
-// stopped for failoverAfter.
-func (g *Gauge) Worker(failoverAfter time.Duration) Worker {
+// stopped for failoverAfter. A worker without a load has room for one job.
+func (g *Gauge) Worker(now time.Time, failoverAfter time.Duration) Worker {
 	w := Worker{
-		Unread:     g.load.Unread,
-		Running:    g.load.Running,
-		Retrying:   g.load.Retrying,
-		Slots:      g.load.Slots,
-		Limit:      g.load.Limit,
-		Receiving:  g.load.Receiving,
-		Stall:      g.stall,
-		HasStalled: g.hasStalled,
+		Unread:    g.load.Unread,
+		Running:   g.load.Running,
+		Retrying:  g.load.Retrying,
+		Slots:     g.load.Slots,
+		Limit:     cmp.Or(g.load.Limit, assumedLimit),
+		Receiving: g.load.Receiving,
+		Stall:     g.stall,
+		LastJob:   g.lastJob,
+		IsSlow:    g.isOvertaken || g.wasOvertaken,
+		IsFrozen:  g.isFrozen,
 	}
-	if g.skipping >= longWait { // the consumer is frozen, or cannot take these files
-		w.Slots = w.Running
-	}
-	if g.finished > 0 {
-		w.Pace = time.Duration(g.busySeconds / g.finished * float64(time.Second))
+	if !g.idleSince.IsZero() {
+		w.Idle = now.Sub(g.idleSince)
 	}
 	switch g.load.State {
+	case "":
+		w.Limit = 1
 	case spool.ConsumerOnTrial:
 		w.State = OnTrial
 	case spool.ConsumerFailing:

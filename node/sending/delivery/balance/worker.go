@@ -2,49 +2,58 @@ package balance
 
 import "time"
 
-// State says whether a worker takes files, and whether it gives them up.
+// State says whether a worker takes jobs, and whether it gives them back.
 type State uint8
 
-// The states. A later state is preferred as a donor.
+// The states.
 const (
 	Working   State = iota
-	OnTrial         // it has been failing, and takes one file as a trial; it gives the files that await a retry
-	Unsure          // it is paused, or has not responded lately; it neither takes nor gives
-	Stopped         // its consumer is not running; it gives unread files
-	Abandoned       // it has been Stopped for failover_after; it gives begun files too
-	Lost            // it has not responded for failover_after; it gives all files
-	Failing         // it gives the files that are unread or await a retry, even if no worker needs them
+	OnTrial         // it has been failing, and takes one job as a trial; it gives back the jobs that await a retry
+	Unsure          // it is paused, or has not responded lately; it keeps its jobs
+	Stopped         // its consumer is not running; it gives back unread jobs
+	Abandoned       // it has been Stopped for failover_after; it gives back begun jobs too
+	Lost            // it has not responded for failover_after; it gives back all jobs
+	Failing         // it gives back the jobs that are unread or await a retry
 )
 
-// longWait is the longest time that a file may wait on a LAN while another worker has a free slot.
+// longWait is how long a job may stay unread beside a free slot before that slot counts as frozen.
 const longWait = 30 * time.Second
 
-// Worker is what one sender knows of a worker. The counts include the files of other senders.
+// These values define [Worker.isWellStocked].
+const (
+	shortJob  = 500 * time.Millisecond
+	minStock  = 16
+	maxRefill = 256
+)
+
+// Worker is what one sender knows of a worker. The counts include the jobs of other senders.
 type Worker struct {
 	State            State
 	Unread, Running  int
-	Retrying         int           // files that await a retry, and can be withdrawn
+	Retrying         int           // jobs that await a retry, and can be recalled
 	Slots            int           // attempts that it runs at a time; 0 if that is unknown
-	Unsent           int           // files that this sender has assigned to the worker, and that are not in Unread yet
+	Unsent           int           // jobs that this sender has assigned to the worker, and that are not in Unread yet
 	Limit, Receiving int           // see spool.Load
-	Pace             time.Duration // 0 until the worker has finished a file
-	Stall            time.Duration // how long it has had work without finishing a file
-	Horizon          time.Duration // must be positive
-	Delay            Delay
-	HasStalled       bool // it has finished no file since it gave up a stalled one, so it may be busy or dead
-	IsLocal          bool // it runs on the sender's node
-	IsDraining       bool // it takes no files, and gives what a Failing worker gives
+	Stall            time.Duration // how long it has had work without finishing a job
+	Idle             time.Duration // how long it has had a free slot
+	LastJob          time.Duration // how long it took to finish its last job; 0 before the first
+	// IsSlow says that the rest of the pool has overtaken its present or its last job. It gets no job that would only wait.
+	IsSlow bool
+	// IsFrozen says that its consumer has not reacted to a job. Until it finishes one, no job is recalled for it.
+	IsFrozen   bool
+	IsLocal    bool // it runs on the sender's node
+	IsDraining bool // it takes no jobs, and gives back what a Failing worker gives back
 }
 
-// Unfinished returns the number of files that the worker runs, has not begun or is about to get.
+// Unfinished returns the number of jobs that the worker runs, has not begun or is about to get.
 func (w Worker) Unfinished() int { return w.Unread + w.Running + w.Unsent }
 
-// Waiting returns the number of unfinished files that have no slot.
+// Waiting returns the number of unfinished jobs that have no slot.
 func (w Worker) Waiting() int { return max(0, w.Unfinished()-w.slots()) }
 
-// FreeSlots returns the number of further files that the worker would begin at once, and may get.
+// FreeSlots returns the number of further jobs that the worker would begin at once, and may get.
 func (w Worker) FreeSlots() int {
-	if w.State > OnTrial || w.IsDraining {
+	if !w.hasConsumer() {
 		return 0
 	}
 	free := max(0, w.slots()-w.Unfinished())
@@ -58,50 +67,31 @@ func (w Worker) FreeSlots() int {
 	return 0
 }
 
-func (w Worker) slots() int {
-	return max(1, w.Slots)
-}
-
-// wantsFiles reports whether the worker's consumer is likely to finish another file.
-func (w Worker) wantsFiles() bool {
-	isWorking := w.State == Working && !w.IsDraining
-	return isWorking || w.FreeSlots() > 0
-}
-
-// secondsPerFile estimates the time for the next file. The estimate grows while the worker hangs.
-func (w Worker) secondsPerFile() float64 {
-	if w.Pace == 0 {
-		return max(w.Horizon, w.Stall).Seconds()
-	}
-	return max(w.Pace, w.Stall).Seconds()
-}
-
-// wait returns the seconds until the worker begins its last file, if it had more files.
-func (w Worker) wait(more int) float64 {
-	return float64(max(0, w.Unfinished()+more-w.slots())) * w.secondsPerFile()
-}
-
-// remaining estimates the time until the worker finishes its next file. It grows again when that file is overdue.
-func (w Worker) remaining() time.Duration {
-	if w.Unfinished() == 0 {
-		return 0
-	}
-	return (w.Pace - w.Stall).Abs()
-}
-
-// IsLimited reports whether the worker has the option max_unfinished.
-func (w Worker) IsLimited() bool { return w.Limit > 0 }
-
-// Room returns the number of further files that a limited worker should get. Unlike other workers, it gets none that it
-// would only store.
+// Room returns the number of further jobs that the worker should get.
 func (w Worker) Room() int {
-	if !w.wantsFiles() {
+	if w.IsDraining || w.State == Failing || w.State == Lost {
 		return 0
 	}
 	onTheirWay := max(w.Unsent, w.Receiving) // each may include the other
 	room := max(0, w.Limit-w.Unread-w.Running-onTheirWay)
-	if w.State == OnTrial || w.Delay != InTurn {
+	if w.State == OnTrial || w.IsSlow || w.IsFrozen {
 		return min(room, w.FreeSlots())
 	}
 	return room
 }
+
+// isWellStocked reports whether a worker with short jobs has more than half of its spare jobs left. A backlog then waits,
+// because each refill costs a request and several syncs at both ends, however few jobs it has.
+func (w Worker) isWellStocked() bool {
+	return w.isFast() && w.Waiting() >= minStock && w.Room() < min(w.Waiting(), maxRefill)
+}
+
+func (w Worker) isFast() bool { return w.LastJob > 0 && w.LastJob <= shortJob }
+
+func (w Worker) slots() int { return max(1, w.Slots) }
+
+// hasConsumer reports whether the worker is likely to finish a job that it gets.
+func (w Worker) hasConsumer() bool { return w.State <= OnTrial && !w.IsDraining }
+
+// isProven reports whether the worker is known to have had a consumer. Only `each` states its slots.
+func (w Worker) isProven() bool { return w.Slots > 0 || w.LastJob > 0 }

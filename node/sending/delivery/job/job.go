@@ -7,6 +7,7 @@ package job
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 )
@@ -31,6 +32,8 @@ const (
 	MaxCrashes = 3
 	// suspectRuns is the number of such runs from which a job is a suspect.
 	suspectRuns = 3
+	// maxRecalls bounds Travels.Recalls.
+	maxRecalls = 6
 	// maxAttempts is above every value of --tries.
 	maxAttempts = 1000
 
@@ -43,6 +46,7 @@ type Job struct {
 	State  State
 	Reason string // as in [spool.Processing]
 	Record
+	Travels
 
 	attemptsHere int  // at the present worker
 	isReported   bool // the present worker has responded to a query
@@ -59,6 +63,26 @@ type Record struct {
 	IsCancelled bool `json:"cancelled,omitempty"`
 	// IsSettled says that the job has failed, and that no worker can change that any more.
 	IsSettled bool `json:"settled,omitempty"`
+}
+
+// Travels keeps a job from circling among the workers. A restart of the sender forgets it.
+type Travels struct {
+	Recalls    int    // that may recur at the next worker
+	HasStalled bool   // it has left a consumer that may have been running it; a long job would otherwise visit every worker
+	FailedAt   string // the workers that the job has left for a retry elsewhere, each between spaces
+}
+
+// MayTravel reports whether a worker may give the job back, although the next worker may do the same. A file that every
+// consumer skips or fails must end somewhere.
+func (t Travels) MayTravel() bool { return t.Recalls < maxRecalls }
+
+// HasFailedAt reports whether [Travels.AfterFailureAt] has listed a worker.
+func (t Travels) HasFailedAt(worker string) bool { return strings.Contains(t.FailedAt, " "+worker+" ") }
+
+// AfterFailureAt returns the travels of a job that leaves a worker at which an attempt has failed.
+func (t Travels) AfterFailureAt(worker string) Travels {
+	t.FailedAt += " " + worker + " "
+	return t
 }
 
 // HasEnded reports whether the job is done, failed or cancelled.
@@ -83,7 +107,7 @@ func (j Job) Processing() spool.Processing {
 }
 
 // Assign is the event of a worker's receipt.
-func (j Job) Assign() Job { return Job{State: Assigned, Record: j.Record} }
+func (j Job) Assign() Job { return Job{State: Assigned, Record: j.Record, Travels: j.Travels} }
 
 // Cancel is the event of an operator's order that has found the job running. The run may still succeed.
 func (j Job) Cancel() Job {
@@ -110,6 +134,17 @@ func (j Job) Report(p spool.Processing) Job {
 	return j
 }
 
+// LaterStage returns the cluster at which a result of a failed job has failed, or "".
+func (j Job) LaterStage() string { return spool.StageOf(j.Reason) }
+
+// StaysFailed reports whether the job has failed, and does not run again if its worker forgets it.
+func (j Job) StaysFailed() bool {
+	return j.State == Failed && (j.IsSettled || !spool.NeedsSender(j.Reason))
+}
+
+// Orphan is the event of a worker that has lost the dead letter of a job for which [Job.StaysFailed] is true.
+func (j Job) Orphan() Job { return j.settle(j.Reason) }
+
 // NeedsProgress reports whether the response p to a query leaves open what [Job.Progress] would show.
 func (j Job) NeedsProgress(p spool.Processing, worker spool.Load) bool {
 	if p.State == spool.ProcessingFailed {
@@ -119,7 +154,8 @@ func (j Job) NeedsProgress(p spool.Processing, worker spool.Load) bool {
 	return p.State == spool.ProcessingPending && (j.Runs > 0 || mayAwaitRetry)
 }
 
-// Progress is the event of a worker's detailed report. A cache leaves a failure to the sender, so that is settled.
+// Progress is the event of a worker's detailed report. A cache leaves a failure to the sender, so that is settled,
+// unless an operator of a later stage can still end it.
 func (j Job) Progress(report spool.Job, worker spool.Load) Job {
 	if j.IsSettled || report.State.Final() || report.State == spool.ProcessingUnknown {
 		return j
@@ -130,10 +166,10 @@ func (j Job) Progress(report spool.Job, worker spool.Load) Job {
 		j.attemptsHere = min(report.Failure.Attempts, maxAttempts)
 	}
 	isOutOfTries := worker.IsCache() && j.attemptsHere > 0 && j.Attempts+j.attemptsHere >= worker.Tries
-	awaitsAttempt := report.AwaitsRetry || report.State.Withdrawn()
+	awaitsAttempt := report.AwaitsRetry || report.State.IsRecalled()
 	switch {
 	case j.State == Failed:
-		j.IsSettled = worker.IsCache()
+		j.IsSettled = worker.IsCache() && !spool.IsFailingLater(report.Reason)
 	case isOutOfTries && awaitsAttempt && !j.IsCancelled:
 		return j.settle(report.Reason)
 	case isRunning:
@@ -177,7 +213,7 @@ func (j Job) Return(run Run) Job {
 	if j.IsCancelled {
 		return j.become(Cancelled, "")
 	}
-	next := Job{Record: j.Record}
+	next := Job{Record: j.Record, Travels: j.Travels}
 	next.Attempts += j.attemptsHere
 	if run >= Begun || (run == MayHaveBegun && !j.IsSuspect()) {
 		next.Runs++

@@ -22,6 +22,7 @@ func (s *Schedule[F]) Next(now time.Time, freeDescriptors int) (r Request[F], ok
 	descriptors := 0
 	switch {
 	case s.inFlight.requests() >= s.maxRequests || s.breaker.probing:
+	case s.room > 0 && s.inFlight.files >= s.room:
 	case s.ordered:
 		files, descriptors = s.takeInOrder(now, freeDescriptors)
 	case !s.breaker.OK():
@@ -208,6 +209,9 @@ func (s *Schedule[F]) batchLimit() batchLimit {
 	limit := batchLimit{files: 1, bytes: batchBytes, work: s.budget.work / int64(s.Limit())}
 	if s.batching == BatchingSupported && s.breaker.OK() {
 		limit.files = min(MaxBatchFiles, max(minBatchFiles, s.maxLoaded/(2*s.Limit())))
+	}
+	if s.room > 0 {
+		limit.files = min(limit.files, max(1, s.room-s.inFlight.files))
 	}
 	if s.pace >= MaxBatchFiles {
 		limit.bytes = fastBatchBytes

@@ -84,6 +84,7 @@ type Schedule[F File] struct {
 
 	inFlight    inFlight
 	urgentOnly  bool // no request starts for normal files
+	room        int  // see SetRoom
 	overtakes   int  // urgent requests since the last normal one, while normal files waited
 	breaker     breaker
 	budget      budget
@@ -125,6 +126,9 @@ func (s *Schedule[F]) SetPath(p Path) { s.path = p }
 
 // SetUrgentOnly holds the files without high priority back, or releases them. They keep their positions.
 func (s *Schedule[F]) SetUrgentOnly(only bool) { s.urgentOnly = only }
+
+// SetRoom limits the files in flight to what the collector would accept. 0 is no limit.
+func (s *Schedule[F]) SetRoom(files int) { s.room = files }
 
 // Add appends a file to its lane.
 func (s *Schedule[F]) Add(f F) { s.laneOf(f).push(f) }

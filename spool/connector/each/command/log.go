@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 )
@@ -93,8 +95,8 @@ func (s *Stream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// CurrentLine returns the latest line of either stream that is not blank, even if it is incomplete. A carriage return
-// ends a line too, as in a progress display. Of a long line it returns the end, with the limit of [Log.LastLine].
+// CurrentLine returns the latest line of either stream that is not blank, as a terminal would show it now. Of a long line
+// it returns the end, with the limit of [Log.LastLine].
 func (l *Log) CurrentLine() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -102,8 +104,50 @@ func (l *Log) CurrentLine() string {
 	if l.omitted == 0 {
 		text = slices.Concat(l.first, l.last)
 	}
-	text = bytes.TrimSpace(text)
-	text = text[max(0, len(text)-maxLastLineBytes):]
-	line := text[bytes.LastIndexAny(text, "\r\n")+1:]
-	return strings.ToValidUTF8(string(bytes.TrimSpace(line)), "?")
+	for len(text) > 0 {
+		start := bytes.LastIndexAny(text, "\r\n") + 1
+		if line := strings.TrimSpace(displayed(strings.ToValidUTF8(string(text[start:]), "?"))); line != "" {
+			return strings.ToValidUTF8(line[max(0, len(line)-maxLastLineBytes):], "?")
+		}
+		text = text[:max(0, start-1)]
+	}
+	return ""
+}
+
+// terminalToken matches a control sequence with its parameters and its final letter, a title, or one character.
+var terminalToken = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`\x1b\[([0-?]*)[ -/]*([@-~])|\x1b\][^\a\x1b]*(?:\a|\x1b\\)|(?s:.)`)
+})
+
+// displayed applies the backspaces, erasures and moves to the left in a line. It removes all other control sequences.
+func displayed(line string) string {
+	var cells []string
+	cursor := 0
+	for _, m := range terminalToken().FindAllStringSubmatch(line, -1) {
+		n, _ := strconv.ParseUint(m[1], 10, 16) // an absent parameter is 0
+		switch token, action := m[0], m[2]; {
+		case token == "\b":
+			cursor = max(0, cursor-1)
+		case action == "D":
+			cursor = max(0, cursor-max(1, int(n)))
+		case action == "G":
+			cursor = min(len(cells), max(0, int(n)-1))
+		case action == "K" && n == 0:
+			cells = cells[:cursor]
+		case action == "K" && n == 1:
+			cells = cells[cursor:]
+			cursor = 0
+		case action == "K":
+			cells = nil
+			cursor = 0
+		case len(token) > 1 && token[0] == '\x1b':
+		case cursor < len(cells):
+			cells[cursor] = token
+			cursor++
+		default:
+			cells = append(cells, token)
+			cursor++
+		}
+	}
+	return strings.Join(cells, "")
 }

@@ -6,7 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"sync"
-	"unicode/utf8"
+
+	"github.com/mattn/go-runewidth"
 )
 
 // Right is a prefix for a column heading that right-aligns the column.
@@ -44,19 +45,19 @@ func (t *Table) AddNote(text string) {
 // Empty reports whether the table has no rows.
 func (t *Table) Empty() bool { return len(t.rows) == 1 }
 
-// Print writes the table, with widths counted in runes. On a terminal, it wraps the notes.
+// Print writes the table, with the widths that a terminal gives its characters. On a terminal, it wraps the notes.
 func (t *Table) Print(w io.Writer) {
 	columns, isTerminal := Width(w)
 	widths := make([]int, len(t.right))
 	for _, row := range t.rows {
 		for i, cell := range row {
-			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
+			widths[i] = max(widths[i], runewidth.StringWidth(cell))
 		}
 	}
 	for _, row := range t.rows {
 		var line strings.Builder
 		for i, cell := range row {
-			gap := strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell))
+			gap := strings.Repeat(" ", widths[i]-runewidth.StringWidth(cell))
 			if t.right[i] {
 				cell = gap + cell
 				gap = ""
@@ -110,18 +111,18 @@ func Wrap(w io.Writer, prefix, text string) string {
 }
 
 func wrap(prefix, text string, width int) string {
-	indent := utf8.RuneCountInString(prefix)
+	indent := runewidth.StringWidth(prefix)
 	var b strings.Builder
 	b.WriteString(prefix)
 	column := indent
 	for _, word := range unbreakable().FindAllString(text, -1) {
-		if column > indent && column+utf8.RuneCountInString(word) >= width {
+		if column > indent && column+runewidth.StringWidth(word) >= width {
 			b.WriteString("\n" + strings.Repeat(" ", indent))
 			word = strings.TrimLeft(word, " ")
 			column = indent
 		}
 		b.WriteString(word)
-		column += utf8.RuneCountInString(word)
+		column += runewidth.StringWidth(word)
 	}
 	return b.String()
 }
@@ -130,7 +131,7 @@ func wrap(prefix, text string, width int) string {
 func wrapNote(line string, width int) string {
 	text := strings.TrimLeft(line, " ")
 	indent := len(line) - len(text)
-	if width-indent < min(minRoom, utf8.RuneCountInString(text)+1) {
+	if width-indent < min(minRoom, runewidth.StringWidth(text)+1) {
 		indent = 4
 	}
 	return wrap(strings.Repeat(" ", indent), text, width)

@@ -21,6 +21,20 @@ func TestTableAlignsAndEscapes(t *testing.T) {
 	}
 }
 
+func TestTableMeasuresWideCharacters(t *testing.T) {
+	var out bytes.Buffer
+	tab := NewTable("NAME", "WHY")
+	tab.Add("映画.mkv", "wide")
+	tab.Add("e\u0301.mkv", "combining")
+	tab.Print(&out)
+	want := "NAME      WHY\n" +
+		"映画.mkv  wide\n" +
+		"e\u0301.mkv     combining\n"
+	if out.String() != want {
+		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
+	}
+}
+
 func TestBytes(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1 << 20: "1.0 MiB", 20 << 20: "20 MiB", 1536 << 20: "1.5 GiB", 1 << 62: "4.0 EiB",

@@ -13,9 +13,10 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-// Jobs describes the outcomes of an account, as in "16 of 53 done, 2 failed, 1.2/s, about 30s left".
-func Jobs(j httpapi.Jobs) string {
-	text := fmt.Sprintf("%d of %d done", j.Done, j.Files())
+// Jobs describes the outcomes of an account, as in "16 of 53 done, 2 failed, 1.2/s, about 30s left". The further counts
+// follow the first.
+func Jobs(j httpapi.Jobs, further ...string) string {
+	text := strings.Join(slices.Insert(further, 0, fmt.Sprintf("%d of %d done", j.Done, j.Files())), ", ")
 	if j.Failed > 0 {
 		text += fmt.Sprintf(", %d failed", j.Failed)
 	}
@@ -104,7 +105,17 @@ func PrintFailed(w io.Writer, files []httpapi.DeadFile, wide bool) {
 		if f.Attempts > 0 {
 			attempts = strconv.Itoa(f.Attempts)
 		}
-		t.Add(f.ID, f.Name, WithID(f.CollectorName, f.Collector, wide), console.Age(time.Since(f.At)), attempts, f.WithoutOutput().Reason)
+		why := f.WithoutOutput().Reason
+		if f.Note != "" && f.Stage != "" && f.Stage != f.Cluster { // without a text, the reason names only the stage
+			why += " (" + f.Code + ")"
+		}
+		worker := WithID(f.CollectorName, f.Collector, wide)
+		if f.Host != "" && wide {
+			worker += " (host " + f.Host + ")"
+		} else if f.Host != "" {
+			worker = f.Host
+		}
+		t.Add(f.ID, f.Name, worker, console.Age(time.Since(f.At)), attempts, why)
 	}
 	var table strings.Builder
 	t.Print(&table)

@@ -104,6 +104,8 @@ func tokenLeft(s httpapi.Site) string {
 	switch {
 	case s.TokenExpires == nil:
 		return "-"
+	case s.TokenExpires.Equal(httpapi.StageExpiry()):
+		return "never"
 	case time.Until(*s.TokenExpires) <= 0:
 		return "expired"
 	}
@@ -126,6 +128,7 @@ func DescribeSite(s httpapi.Site) string {
 	case s.TokenExpires == nil:
 	case s.Revoked:
 		text += ", token revoked"
+	case s.TokenExpires.Equal(httpapi.StageExpiry()):
 	case assess.RenewsInTime(s):
 		text += ", token renews itself"
 	case time.Until(*s.TokenExpires) > 0:

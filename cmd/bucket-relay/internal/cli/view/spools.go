@@ -60,13 +60,10 @@ func AddRemedy(t *console.Table, remedy string) {
 	}
 }
 
-// retainedText returns a text such as "120 delivered and not processed, oldest 4m, 2 failed".
+// retainedText returns a text such as "120 retained: 118 waiting or running, 2 failed, oldest 4m".
 func retainedText(r httpapi.Retained) string {
-	text := fmt.Sprintf("%d delivered and not processed, oldest %s", r.Files, console.Age(console.Seconds(r.OldestS)))
-	if r.Failed > 0 {
-		text += fmt.Sprintf(", %d failed", r.Failed)
-	}
-	return text
+	return fmt.Sprintf("%d retained: %d waiting or running, %d failed, oldest %s", r.Files, r.Unfinished(), r.Failed,
+		console.Age(console.Seconds(r.OldestS)))
 }
 
 // AndRetained returns retainedText as a further clause, or "" if there are no retained files.
@@ -110,5 +107,5 @@ func AddUnprotected(t *console.Table, u httpapi.Unprotected) {
 	if len(u.Senders) > 0 {
 		text += ", such as " + strings.Join(u.Senders, ", ")
 	}
-	t.AddNote(text + " (curl, send and outboxes with max_age)")
+	t.AddNote(text + " (curl, and send that does not wait)")
 }

@@ -33,7 +33,7 @@ func TestServiceKeepsTheDefaultsUnderWhichItWasInstalled(t *testing.T) {
 		if err := storeDefaults(cmd, true); err != nil {
 			t.Fatal(err)
 		}
-		stored := s.flagsForService(cmd.Flags())
+		stored := s.flagsForService(cmd.Flags(), nil)
 		cmd, cfg = parseCommandFlags(t, stored...)
 		kept := keepFormerDefaults(cmd, cfg, true)
 		if cfg.Scratch == slices.Contains(given, "--scratch=false") || cfg.Empty != each.EmptyFail || kept != nil {
@@ -54,7 +54,7 @@ func TestOnlyTheUserLetsAnImporterLoseItsFiles(t *testing.T) {
 		if err := storeDefaults(cmd, false); err != nil {
 			t.Fatal(err)
 		}
-		service, _ := parseCommandFlags(t, s.flagsForService(cmd.Flags())...)
+		service, _ := parseCommandFlags(t, s.flagsForService(cmd.Flags(), nil)...)
 		if asService := discardsFiles(service); inForeground != c.discards || asService != c.discards {
 			t.Errorf("%q discards files: %t, and as a service: %t", c.given, inForeground, asService)
 		}

@@ -319,7 +319,7 @@ func resultText(r each.Result) string {
 	case each.DeadLettered:
 		text += console.Printable(r.Why) + "; the file is now a dead letter, see " + cli.Suggest("dead", "ls")
 		if r.IsTracked {
-			text += ", or 'bucket-relay dead ls --workers' on its sender"
+			text += ", here or on its sender"
 		}
 		return text
 	case each.Abandoned:

@@ -57,6 +57,7 @@ type job struct {
 	url       string // of the server, or ""
 	server    *serverFlags
 	isWorking func() bool
+	omitted   []string // the names of further flags that the service does not get
 	// complete adds the job's paths to a plan. It returns the arguments before and after the flags.
 	complete func(p *instance.Plan) (first string, last []string, err error)
 	// afterStop tidies up, and returns notes for the operator.
@@ -195,7 +196,7 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 	if err := s.addCredentials(ctx, c, j, p); err != nil {
 		return none, err
 	}
-	p.Args = slices.Concat([]string{first}, s.flagsForService(c.Cmd.Flags()), last)
+	p.Args = slices.Concat([]string{first}, s.flagsForService(c.Cmd.Flags(), j.omitted), last)
 	checkFlags := []string{"--" + checkFlag}
 	for _, path := range p.Needed {
 		checkFlags = append(checkFlags, "--allow="+path)
@@ -221,8 +222,10 @@ func (s *serviceFlags) install(ctx context.Context, c *cli.Call, j job, i servic
 }
 
 // flagsForService returns the given flags with their present values, except for the flags that concern only this call.
-func (s *serviceFlags) flagsForService(flags *pflag.FlagSet) []string {
-	return givenFlags(flags, func(name string) bool { return s.set.Lookup(name) == nil && name != "json" })
+func (s *serviceFlags) flagsForService(flags *pflag.FlagSet, omitted []string) []string {
+	return givenFlags(flags, func(name string) bool {
+		return s.set.Lookup(name) == nil && name != "json" && !slices.Contains(omitted, name)
+	})
 }
 
 // givenFlags returns the arguments that repeat the wanted flags of a command line.

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
@@ -19,8 +18,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/instance"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup/launch"
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/machine/service"
 	"github.com/bucket-relay/bucket-relay/spool/connector/each"
@@ -42,7 +39,7 @@ func eachJob(ctx context.Context, cfg *each.Config, to *destinationFlags) job {
 			activity, _ := watch.Activity() // the check reports an unusable inbox
 			return !activity.Started.IsZero()
 		},
-		complete: func(p *instance.Plan) (string, []string, error) { return completeEach(ctx, p, cfg) },
+		complete: func(p *instance.Plan) (string, []string, error) { return completeEach(p, cfg) },
 		afterStop: func() (notes []string) {
 			if _, err := each.Retire(cfg.Inbox); err != nil {
 				notes = append(notes, "the node still counts the inbox's files as waiting: "+err.Error())
@@ -84,7 +81,7 @@ func journalNotes(inbox string) []string {
 	return []string{fmt.Sprintf("%s/.relay/each keeps %s; see %s", inbox, files, cli.Suggest("spools"))}
 }
 
-func completeEach(ctx context.Context, p *instance.Plan, cfg *each.Config) (inbox string, command []string, err error) {
+func completeEach(p *instance.Plan, cfg *each.Config) (inbox string, command []string, err error) {
 	inbox, err = openInbox(p, cfg)
 	if err != nil {
 		return "", nil, err
@@ -95,7 +92,6 @@ func completeEach(ctx context.Context, p *instance.Plan, cfg *each.Config) (inbo
 			return "", nil, err
 		}
 		p.Notes = append(p.Notes, notes...)
-		p.Notes = append(p.Notes, suggestWorker(node.Config.Collectors, inbox, queryClusters(ctx, node))...)
 	}
 	if cfg.Grace > each.DefaultGrace {
 		p.Settings.Grace = cfg.Grace
@@ -250,30 +246,4 @@ func canonicalDir(dir string) string {
 		return resolved
 	}
 	return filepath.Clean(dir)
-}
-
-// queryClusters returns the clusters that the machine's node knows, or nil if it does not respond.
-func queryClusters(ctx context.Context, node setup.Installed) map[string]httpapi.Cluster {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	client, _, err := launch.Connect(ctx, node)
-	if err != nil {
-		return nil
-	}
-	defer client.Close()
-	table, _ := client.Clusters(ctx, 0, 0) // an error costs only a hint
-	return table.Clusters
-}
-
-// suggestWorker returns a note if dir is an inbox in a cluster of mode one that could have the option worker.
-func suggestWorker(inboxes []config.Collector, dir string, clusters map[string]httpapi.Cluster) []string {
-	for _, col := range inboxes {
-		cluster := string(col.Cluster)
-		wouldGain := !col.Worker && !col.Numbered && !col.KeepsFiles()
-		if wouldGain && clusters[cluster].Mode == "one" && config.Resolve(col.Spool) == config.Resolve(dir) {
-			return []string{fmt.Sprintf("files wait in this inbox while the service is slow or stopped; to let other workers take them, "+
-				"run %s on each machine with an inbox for %s", cli.Suggest("add", "--collect", cluster+",worker"), cluster)}
-		}
-	}
-	return nil
 }

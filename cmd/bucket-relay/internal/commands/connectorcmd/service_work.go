@@ -25,6 +25,7 @@ const storedInvitation = "invitation"
 // job describes the service of work. A pool has at most one, so a new invitation for the pool replaces the old one.
 func (o *workFlags) job(ctx context.Context, c *cli.Call) job {
 	j := job{identity: poolOf(o.Invitation), identify: identifyWorker, nameHint: strings.Join(o.Invitation.Collect, "")}
+	j.omitted = stageFlagNames
 	var old installedWorker
 	all, _ := instance.List(service.Worker) // serviceFlags.run explains an error
 	if i, ok := j.find(ctx, all); ok {
@@ -54,6 +55,9 @@ func identifyWorker(i instance.Installed) (identity, args []string) {
 	if err != nil {
 		return nil, nil
 	}
+	if inv.IsForStage() {
+		return poolOf(inv), []string{"--from", inv.Collect[0]}
+	}
 	return poolOf(inv), []string{instance.StoredPath(i.Instance, storedInvitation)}
 }
 
@@ -67,11 +71,7 @@ func invitationOf(i instance.Installed) (setup.Invitation, error) {
 
 // stopService carries out --stop. Without an invitation no service matches, and the error lists them all.
 func (o *workFlags) stopService(ctx context.Context, c *cli.Call) (err error) {
-	args := c.Args
-	if at := c.Cmd.ArgsLenAtDash(); at >= 0 {
-		args = args[:at]
-	}
-	o.Invitation, err = readWorkInvitation(ctx, c, args)
+	o.Invitation, err = readWorkInvitation(ctx, c, argsBeforeDash(c))
 	if err != nil && !errors.Is(err, errNoInvitation) {
 		return err
 	}
@@ -81,6 +81,7 @@ func (o *workFlags) stopService(ctx context.Context, c *cli.Call) (err error) {
 // completePlan implements job.complete. Only the flags that concern the sandbox or the unit appear here. The others reach
 // the service through flagsForService.
 func (o *workFlags) completePlan(c *cli.Call, p *instance.Plan) (invitation string, command []string, err error) {
+	p.Settings.IsStage = o.Invitation.IsForStage()
 	dir := p.Home() // unlike /var/tmp, it is private and no cleaner visits it
 	if o.Dir != "" && filepath.Clean(o.Dir) != dir {
 		dir, err = p.OpenOrCreate(o.Dir)
@@ -132,10 +133,14 @@ func (w installedWorker) checkPortIsFree(address string) error {
 
 // keptDirs returns a note for each directory that the stopped worker has not removed, unless it is in use again.
 func (w installedWorker) keptDirs(inUse []string) (notes []string) {
+	needs := "invitation"
+	if w.invitation.IsForStage() {
+		needs = "--to"
+	}
 	for _, path := range work.Dirs(w.dir, w.invitation) {
 		if !slices.Contains(inUse, path) {
 			notes = append(notes, path+" remains, because it may have the only copy of a job or a result; "+
-				"to finish its jobs, start the service with the same invitation and --dir as before, or else delete it")
+				"to finish its jobs, start the service with the same "+needs+" and --dir as before, or else delete it")
 		}
 	}
 	return notes

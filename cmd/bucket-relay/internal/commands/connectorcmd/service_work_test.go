@@ -26,7 +26,7 @@ func TestEveryFlagOfWorkReachesItsService(t *testing.T) {
 			t.Fatalf("add a sample for the type %s: %v", f.Value.Type(), err)
 		}
 	})
-	installed := installedFlags(NewWork(""), instance.Installed{Args: s.flagsForService(given)})
+	installed := installedFlags(NewWork(""), instance.Installed{Args: s.flagsForService(given, nil)})
 	given.VisitAll(func(f *pflag.Flag) {
 		got := installed.Lookup(f.Name)
 		if s.set.Lookup(f.Name) != nil || f.Name == "json" {

@@ -1,6 +1,7 @@
 package connectorcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,17 +25,24 @@ configuration, no open port and no lasting disk. Any number of workers can use
 one invitation from 'bucket-relay invite NAME --work CLUSTER'. Give it as a file,
 or in $` + invitationVariable + `.
 
-{} is replaced by the path of the job's file. If the invitation has --send, every
-file that the command writes at {result} or in $RELAY_RESULTS is sent there. A
+On a member, --from takes the place of the invitation, and makes the command a
+stage of a pipeline. The same line on another member adds a worker. To insert a
+stage, start it, and repeat its predecessor's line with the new --to on each of
+its members. Without --start, first end the former process. To remove a stage,
+give its predecessor another --to, and stop the stage when it has no jobs left.
+'bucket-relay jobs --all' shows all stages.
+
+{} is replaced by the path of the job's file. Every file that the command writes
+at {result} or in $RELAY_RESULTS goes to --to, or to the invitation's --send. A
 command that prints its result needs --stdout. {result-dir}, the variables and
 the exit codes are the same as for 'bucket-relay each'. Each attempt runs in an
 empty directory, which is deleted afterwards, so use absolute paths.
 
 The sender keeps each file until its results have arrived, so a worker may be
 killed at any time. Its jobs then run again elsewhere. On the sender,
-'bucket-relay wait' waits for a batch, and 'bucket-relay dead ls --workers'
-lists the failed jobs. A member also gets their error texts, and a site gets
-them only with --send-errors.
+'bucket-relay wait' waits for a batch, and 'bucket-relay dead ls' lists the
+failed jobs. A member also gets their error texts, and a site gets them only
+with --send-errors.
 
 If you correct a file in a copied directory, its new results replace the old
 ones, and its failed job ends. If you delete or rename the file, its results
@@ -68,20 +76,23 @@ type workFlags struct {
 	work.Config
 	hasStdout bool
 	asService serviceFlags
+	stage     stageFlags
 }
 
 // NewWork returns the command work.
 func NewWork(version string) *cobra.Command {
 	o := &workFlags{Config: work.Config{Version: version}}
 	cmd := &cobra.Command{
-		Use:   "work [INVITATION] [flags] -- COMMAND [ARG…]",
+		Use:   "work [INVITATION | --from CLUSTER] [flags] -- COMMAND [ARG…]",
 		Short: "Join a pool as a worker, and run a command for each job",
 		Long:  workHelp,
 		Example: `  bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"
   bucket-relay work farm.invite --parallel 4 --idle-exit 10m -- tesseract "{}" "{result}"
   bucket-relay work logs.invite --stdout --empty drop -- sed -n /ERROR/p
   sudo bucket-relay work farm.invite --grace 5m --start -- ffmpeg -i "{}" "{result}.mp4"
-  sudo bucket-relay work farm.invite --stop`,
+  sudo bucket-relay work farm.invite --stop
+  sudo bucket-relay work --from orders --to checked --start -- cp "{}" "{result}.json"
+  sudo bucket-relay work --from orders --stop`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if o.asService.stop && cmd.ArgsLenAtDash() < 0 && len(args) <= 1 {
 				return nil
@@ -108,6 +119,7 @@ func NewWork(version string) *cobra.Command {
 	flags.StringVar(&o.Dir, "dir", "", "create the worker's private directory in this `DIRECTORY` (default: $TMPDIR, /var/tmp or /tmp; with --start, below /var/lib/bucket-relay-work)")
 	flags.StringVar(&o.HTTP, "http", "", "serve /healthz, /readyz and /metrics at this `host:port`")
 	flags.StringVar(&o.Proxy, "proxy", "", "reach the members through this HTTP proxy: a `URL`, or env for $HTTPS_PROXY")
+	o.stage.register(cmd)
 	o.asService.register(cmd)
 	cli.CompleteFlag(cmd, "dir", cli.Directories)
 	cli.NoCompletion(cmd, "parallel", "tries", "timeout", "grace", "flush-timeout", "idle-exit", "http", "proxy")
@@ -116,32 +128,28 @@ func NewWork(version string) *cobra.Command {
 
 // dispatch validates the command line, and then runs it, checks it or changes its service.
 func (o *workFlags) dispatch(ctx context.Context, c *cli.Call) (err error) {
-	if errNoWork != nil {
-		return cli.Usage(errNoWork)
-	}
-	if err := o.asService.validate(c.Cmd.Flags(), ""); err != nil {
+	if err := cmp.Or(errNoWork, o.asService.validate(c.Cmd.Flags(), ""), o.stage.validate(c, &o.asService)); err != nil {
 		return cli.Usage(err)
 	}
-	if o.asService.stop {
+	o.Notify = func(text string) { fmt.Fprintln(c.Stderr, console.Printable(text)) }
+	switch {
+	case o.stage.from != "":
+		return o.runStage(ctx, c)
+	case o.asService.stop:
 		return o.stopService(ctx, c)
 	}
-	at := c.Cmd.ArgsLenAtDash()
-	o.Invitation, err = readWorkInvitation(ctx, c, c.Args[:at])
+	o.Invitation, err = readWorkInvitation(ctx, c, argsBeforeDash(c))
 	if err != nil {
 		return err
 	}
-	o.Notify = func(text string) { fmt.Fprintln(c.Stderr, console.Printable(text)) }
-	err = o.completeEach(c, c.Args[at:])
-	switch {
-	case o.asService.check && err != nil: // the sandbox may hide the program
-		return o.asService.finishCheck(c, err)
-	case err != nil:
-		return cli.Usage(err)
-	case o.asService.check:
+	if o.asService.check {
+		if err := o.completeEach(c); err != nil { // the sandbox may hide the program
+			return o.asService.finishCheck(c, err)
+		}
 		return o.asService.finishCheck(c, work.Check(ctx, o.Config))
 	}
-	if err := o.asService.prepareCommand(c, &o.Each, len(o.Invitation.Send) > 0); err != nil {
-		return cli.Usage(err)
+	if err := o.prepare(c); err != nil {
+		return err
 	}
 	if o.asService.start {
 		return o.asService.run(ctx, c, o.job(ctx, c))
@@ -151,6 +159,17 @@ func (o *workFlags) dispatch(ctx context.Context, c *cli.Call) (err error) {
 		errorPrinter(c.Stderr, "work")(err)
 	}
 	return o.run(ctx, c)
+}
+
+// prepare completes and checks the command. Of the invitation, it needs only the clusters.
+func (o *workFlags) prepare(c *cli.Call) error {
+	if err := o.completeEach(c); err != nil {
+		return cli.Usage(err)
+	}
+	if err := o.asService.prepareCommand(c, &o.Each, len(o.Invitation.Send) > 0); err != nil {
+		return cli.Usage(err)
+	}
+	return nil
 }
 
 func (o *workFlags) run(ctx context.Context, c *cli.Call) error {
@@ -171,7 +190,7 @@ func (o *workFlags) run(ctx context.Context, c *cli.Call) error {
 }
 
 var errNoInvitation = errors.New("give the invitation as a file, or in $" + invitationVariable +
-	"; create it with 'bucket-relay invite NAME --work CLUSTER' on a member")
+	"; create it with 'bucket-relay invite NAME --work CLUSTER' on a member, or use --from there")
 
 // readWorkInvitation reads the file in args, or else the variable. It hides the variable from the commands.
 func readWorkInvitation(ctx context.Context, c *cli.Call, args []string) (inv setup.Invitation, err error) {
@@ -196,14 +215,14 @@ func readWorkInvitation(ctx context.Context, c *cli.Call, args []string) (inv se
 }
 
 // completeEach sets the rules that follow from the invitation, and validates them before the worker takes a job.
-func (o *workFlags) completeEach(c *cli.Call, command []string) error {
+func (o *workFlags) completeEach(c *cli.Call) error {
 	hasResults := len(o.Invitation.Send) > 0
-	o.Each.Command = command
+	o.Each.Command = c.Args[c.Cmd.ArgsLenAtDash():]
 	o.Each.Subdirectories = true
 	o.Each.HasResults = hasResults && !o.hasStdout
 	for _, name := range []string{"stdout", "empty", "keep-empty", "keep-time"} {
 		if !hasResults && c.Cmd.Flags().Changed(name) {
-			return fmt.Errorf("--%s needs an invitation with --send", name)
+			return fmt.Errorf("--%s needs --to, or an invitation with --send", name)
 		}
 	}
 	switch {
@@ -211,6 +230,8 @@ func (o *workFlags) completeEach(c *cli.Call, command []string) error {
 		return errors.New("--idle-exit and --flush-timeout must not be negative")
 	case o.Each.HasStrayResult() && o.hasStdout:
 		return errors.New("with --stdout, the result is the command's standard output; omit either {result} or --stdout")
+	case o.Each.HasStrayResult() && o.stage.from != "":
+		return errors.New("{result} would be lost; name the cluster for the results with --to")
 	case o.Each.HasStrayResult():
 		return errors.New("the invitation has no cluster for results, so {result} would be lost; create one with 'bucket-relay invite NAME --work CLUSTER --send CLUSTER'")
 	}
@@ -239,7 +260,7 @@ func jobText(r each.Result) string {
 		}
 		return text
 	case each.DeadLettered:
-		return fmt.Sprintf("%s: %s; the job has failed, see 'bucket-relay dead ls --workers' on its sender", name, console.Printable(r.Why))
+		return fmt.Sprintf("%s: %s; the job has failed, see 'bucket-relay dead ls' on its sender", name, console.Printable(r.Why))
 	case each.Abandoned:
 		return name + ": deleted, because its sender has taken the job back"
 	case each.PutBack:

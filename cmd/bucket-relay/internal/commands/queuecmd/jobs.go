@@ -16,7 +16,7 @@ import (
 func NewJobs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "jobs",
-		Short: "Show which jobs are running on which workers",
+		Short: "Show the running jobs, or with --all the stages of all pipelines",
 		Long: `List this node's running jobs, the one that has been running longest first. A
 job is a file for 'work', or for 'each' in an inbox with the option 'worker' or
 'processed'. The node asks the workers now, and names those that do not respond.
@@ -26,17 +26,29 @@ that the command has printed. Like an error text, it needs a token with the
 scope admin. 'each' on a site sends it only with --send-errors, and a site gets
 it only with that flag.
 
-'bucket-relay dead ls --workers' lists the failed jobs, and
+With --all, a member lists each stage with the jobs of all members and sites. A
+failed job counts for the stage at which it has failed. PER MINUTE is the number
+of jobs that were done in the last minute.
+
+'bucket-relay dead ls' lists the failed jobs, and
 'bucket-relay queue drop CLUSTER --cancel --running' ends the running ones.`,
 		Example: `  sudo bucket-relay jobs
+  sudo bucket-relay jobs --all
   sudo bucket-relay jobs --timeout 10s --json`,
 	}
 	node := nodeFlag(cmd)
-	timeout := cli.DurationFlag(cmd, "timeout", httpapi.DefaultJobsTimeout, "how long to wait for a worker")
+	timeout := cli.DurationFlag(cmd, "timeout", httpapi.DefaultJobsTimeout, "how long to wait for a worker, or with --all for a node")
+	ofAll := cmd.Flags().Bool("all", false, "list the stages of the whole network")
+	cmd.MarkFlagsMutuallyExclusive("all", "node")
+	cmd.MarkFlagsMutuallyExclusive("all", "site")
 	cli.NoCompletion(cmd, "timeout")
 	return cli.NodeCommand(cmd, func(ctx context.Context, c *cli.Call) error {
 		if *timeout <= 0 || *timeout > httpapi.MaxJobsTimeout {
 			return cli.Usage(fmt.Errorf("--timeout: want a positive duration of at most %s", httpapi.MaxJobsTimeout))
+		}
+		if *ofAll {
+			list, err := c.Node.Stages(ctx, *timeout)
+			return cli.Show(c, list, err, func(w io.Writer, list httpapi.StageList) { view.PrintStages(w, list, c.CommandLine) })
 		}
 		list, err := c.Node.Jobs(ctx, *node, *timeout)
 		return cli.Show(c, list, err, printJobs)

@@ -379,6 +379,6 @@ func warnOfRemaining(c *cli.Call, done httpapi.Withdrawn) {
 	}
 	if done.Failed > 0 {
 		fmt.Fprintf(c.Stderr, "this omits %s; see %s\n",
-			console.Count(done.Failed, "failed file", "failed files"), c.SuggestForNode("dead", "ls", "--workers"))
+			console.Count(done.Failed, "failed file", "failed files"), c.SuggestForNode("dead", "ls"))
 	}
 }

@@ -19,10 +19,13 @@ import (
 )
 
 const resendHelp = `Send files from the archives of a node's outboxes again, under their original
-names and oldest first. Run the command against the node that sent the files.
+names and oldest first. Run the command on the node that sent the files, or on
+a member with --site or --node. To give a site an archive, run
+'bucket-relay sites set SITE --send CLUSTER,keep=7d'.
+
 A copied directory counts as an archive, from the time when each file was found.
 --all selects every file, for example to convert a whole library again.
---discarded selects the copied files that were cancelled, dropped or removed.
+--unfinished selects the files whose last job was cancelled or removed.
 The archive stays unchanged. Files that are not archived yet, because they wait
 for another inbox or are dead letters there, are included. An ordered outbox
 repeats the order in which its files were completed.
@@ -42,6 +45,8 @@ terminal, it requires --yes. It ends when the files are queued, and
 // resendFlags is the command line of resend.
 type resendFlags struct {
 	selected    httpapi.Resend
+	patterns    []string
+	node        *string
 	period      func() (since, until time.Time, err error)
 	outbox      *string
 	all         bool
@@ -52,7 +57,7 @@ type resendFlags struct {
 func NewResend() *cobra.Command {
 	var o resendFlags
 	cmd := &cobra.Command{
-		Use:   "resend (--since TIME | --all | --discarded) [--match PATTERN] [--to COLLECTOR]",
+		Use:   "resend (--since TIME | --all | --unfinished) [--match PATTERN] [--site SITE] [--to COLLECTOR]",
 		Short: "Send archived files again",
 		Long:  resendHelp,
 		Example: `  sudo bucket-relay resend --since 7d --match hello.txt --dry-run
@@ -63,8 +68,11 @@ func NewResend() *cobra.Command {
 	o.period = cli.PeriodFlags(cmd, "archived")
 	cmd.Flags().BoolVar(&o.all, "all", false, "select files of any age, such as a whole copied directory")
 	cmd.MarkFlagsMutuallyExclusive("all", "since")
-	cmd.Flags().BoolVar(&o.selected.Discarded, "discarded", false, "select only the files of copied directories that were cancelled or discarded")
-	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose original names match this `pattern`, such as '*.csv'; without a slash, it applies in all subdirectories")
+	cmd.Flags().BoolVar(&o.selected.Unfinished, "unfinished", false, "select only the files whose last job or delivery was cancelled or removed")
+	cmd.Flags().StringArrayVar(&o.patterns, "match", nil,
+		"select files whose original names match this `pattern` of the option match, such as '*.csv' or 'Shows/'; can be repeated")
+	o.node = nodeFlag(cmd)
+	cmd.Flag("site").Usage = "resend the files of this `site`, or of all sites that match a pattern such as 'shop-*'"
 	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `collector` (default: follow the rules)")
 	cmd.Flags().BoolVar(&o.selected.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
 	o.outbox = outboxFlag(cmd, "use only this outbox's archive")
@@ -81,21 +89,25 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	ctx = httpapi.WithResolvedIDs(ctx)
-	r.Spool = *o.outbox
-	r.DryRun = true
-	found, err := c.Node.Resend(ctx, r, nil)
+	senders, err := o.findSenders(ctx, c, r)
+	if err != nil {
+		return err
+	}
+	found, err := senders.count(ctx, c)
 	if err != nil {
 		return err
 	}
 	printResendProblems(c.Stderr, r, found)
-	what := describeResend(recipient, found)
+	what := describeResend(recipient, found, senders.describe())
 	switch {
 	case found.Files == 0:
-		return cli.FailUnless(o.dryRun, cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) {
+		return cli.FailUnless(o.dryRun && !senders.hasFailed(), cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) {
 			fmt.Fprintln(w, "no archived files are selected")
 		}))
 	case o.dryRun:
-		return cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) { fmt.Fprintf(w, "this would %s\n", what) })
+		return cli.FailUnless(!senders.hasFailed(), cli.Show(c, found, nil, func(w io.Writer, _ httpapi.Resent) {
+			fmt.Fprintf(w, "this would %s\n", what)
+		}))
 	case o.yes:
 		fmt.Fprintf(c.Stderr, "about to %s\n", what)
 	default:
@@ -103,12 +115,16 @@ func (o *resendFlags) run(ctx context.Context, c *cli.Call) error {
 			return err
 		}
 	}
-	r.DryRun = false
-	// An unarchived file that enters the archive from now on would fall outside the counted period.
-	if found.Unarchived == 0 {
-		r.Until = found.Until
+	done, err := senders.resend(ctx, c)
+	if err != nil {
+		return err
 	}
-	return resend(ctx, c, r, len(found.Problems))
+	if done.Failed > 0 {
+		fmt.Fprintf(c.Stderr, "%s could not be queued\n", console.Count(done.Failed, "file", "files"))
+	}
+	return cli.FailUnless(done.Failed == 0 && !senders.hasFailed(), cli.Show(c, done, nil, func(w io.Writer, done httpapi.Resent) {
+		fmt.Fprintf(w, "%s queued\n", console.Count(done.Queued, "file", "files"))
+	}))
 }
 
 // request checks the flags that select files. recipient is the name of the collector in --to.
@@ -118,12 +134,22 @@ func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resen
 	if err != nil {
 		return r, "", err
 	}
-	for _, flag := range []string{"match", "to"} { // an unset variable in a script would select too much
+	for _, flag := range []string{"to", "site", "node"} { // an unset variable in a script would select too much
 		if f := c.Cmd.Flag(flag); f.Changed && f.Value.String() == "" {
 			return r, "", cli.Usage(fmt.Errorf("--%s is empty", flag))
 		}
 	}
-	if o.all || (r.Discarded && r.Since.IsZero()) {
+	for _, pattern := range o.patterns {
+		if pattern == "" {
+			return r, "", cli.Usage(errors.New("--match is empty"))
+		}
+		if err := spool.CheckNoList(pattern); err != nil {
+			return r, "", cli.Usage(err)
+		}
+	}
+	r.Match = strings.Join(o.patterns, "\n")
+	r.Spool = *o.outbox
+	if o.all || (r.Unfinished && r.Since.IsZero()) {
 		r.Since = time.Unix(0, 0).UTC() // a node needs a time
 	}
 	if r.Since.IsZero() {
@@ -139,41 +165,13 @@ func (o *resendFlags) request(ctx context.Context, c *cli.Call) (r httpapi.Resen
 			r.To = to.Queue()
 		}
 	}
-	if err := errors.Join(r.Check(), spool.CheckNoList(r.Match)); err != nil {
+	if err := r.Check(); err != nil {
 		return r, "", cli.Usage(err)
 	}
 	return r, recipient, nil
 }
 
-// resend queues the files and shows the progress. The first few problems have been printed already.
-func resend(ctx context.Context, c *cli.Call, r httpapi.Resend, printed int) error {
-	line := console.NewLine(c.Stderr)
-	done, err := c.Node.Resend(ctx, r, func(s httpapi.Resent) {
-		line.Show(float64(s.Queued+s.Failed)/float64(max(s.Files, 1)), func() string {
-			text := fmt.Sprintf("%d of %d files queued", s.Queued, s.Files)
-			if s.Waiting != "" {
-				text += "; waiting " + s.Waiting
-			}
-			return text
-		})
-	})
-	line.Erase()
-	for _, problem := range done.Problems[min(printed, len(done.Problems)):] {
-		fmt.Fprintln(c.Stderr, console.Printable(problem))
-	}
-	if err != nil || done.Error != "" {
-		cause := cmp.Or(err, errors.New(done.Error))
-		return fmt.Errorf("stopped after at least %d of %d files, which stay queued: %w", done.Queued, done.Files, cause)
-	}
-	if done.Failed > 0 {
-		fmt.Fprintf(c.Stderr, "%s could not be queued\n", console.Count(done.Failed, "file", "files"))
-	}
-	return cli.FailUnless(done.Failed == 0, cli.Show(c, done, nil, func(w io.Writer, done httpapi.Resent) {
-		fmt.Fprintf(w, "%s queued\n", console.Count(done.Queued, "file", "files"))
-	}))
-}
-
-func describeResend(recipient string, found httpapi.Resent) string {
+func describeResend(recipient string, found httpapi.Resent, from string) string {
 	to := "to the inboxes that the rules choose"
 	if recipient != "" {
 		to = "to inbox " + console.Printable(recipient)
@@ -185,8 +183,8 @@ func describeResend(recipient string, found httpapi.Resent) string {
 	if found.Unarchived > 0 {
 		files += " and " + console.Count(found.Unarchived, "file", "files") + " that other inboxes have yet to receive"
 	}
-	return fmt.Sprintf("resend %s (%s) %s, starting with %s", files,
-		console.Bytes(found.Bytes), to, console.Printable(strings.Join(found.Sample, ", ")))
+	return fmt.Sprintf("resend %s (%s)%s %s, starting with %s", files,
+		console.Bytes(found.Bytes), from, to, console.Printable(strings.Join(found.Sample, ", ")))
 }
 
 func printResendProblems(w io.Writer, r httpapi.Resend, found httpapi.Resent) {

@@ -74,8 +74,8 @@ func NewSend() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")
 	cli.DurationVar(cmd, &o.timeout, "timeout", time.Minute, "how long to retry an inbox that makes no progress")
-	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the consumers have processed the files")
-	cli.DurationVar(cmd, &o.waitTimeout, "wait-timeout", send.MaxWait, "how long --wait waits after the last upload; at most 23h")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the consumers have processed the files (default: only for a pool of workers)")
+	cli.DurationVar(cmd, &o.waitTimeout, "wait-timeout", send.MaxWait, "how long to wait after the last upload; at most 23h")
 	cmd.Flags().IntVar(&o.parallel, "parallel", 4, "maximum number of files in flight")
 	cmd.Flags().StringVar(&o.modeName, "compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
 	cmd.Flags().BoolVar(&o.alwaysTunnel, "tunnel", false, "connect only to the member in --addr, which relays to all inboxes")
@@ -86,6 +86,7 @@ func NewSend() *cobra.Command {
 }
 
 func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
+	declinesWait := c.Cmd.Flags().Changed("wait") && !o.wait
 	switch {
 	case o.to == "":
 		return cli.Usage(errors.New("--to CLUSTER is required"))
@@ -93,8 +94,8 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 		return cli.Usage(fmt.Errorf("--parallel %d: want 1 to 100", o.parallel))
 	case o.timeout < 0:
 		return cli.Usage(fmt.Errorf("--timeout %s is negative", o.timeout))
-	case c.Cmd.Flags().Changed("wait-timeout") && !o.wait:
-		return cli.Usage(errors.New("--wait-timeout needs --wait"))
+	case c.Cmd.Flags().Changed("wait-timeout") && declinesWait:
+		return cli.Usage(errors.New("--wait-timeout contradicts --wait=false"))
 	case o.waitTimeout <= 0 || o.waitTimeout > send.MaxWait:
 		return cli.Usage(fmt.Errorf("--wait-timeout %s: want more than 0 and at most 23h, because an inbox remembers a file for only a day", o.waitTimeout))
 	}
@@ -128,10 +129,18 @@ func (o *sendFlags) run(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	defer sender.Close()
-	s := &sendProgress{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), waits: o.wait, label: source.label}
+	s := &sendProgress{Call: c, line: console.NewLine(c.Stderr), started: time.Now(), label: source.label}
 	s.suggestTunnel.Store(!o.alwaysTunnel)
-	if !o.wait {
-		return sendFiles(ctx, sender, s)
+	switch {
+	case declinesWait:
+		s.awaits = func(send.Result) bool { return false }
+	case o.wait:
+		if err := checkWait(ctx, sender, s); err != nil {
+			return err
+		}
+		s.awaits = func(send.Result) bool { return true }
+	default:
+		s.awaits = func(r send.Result) bool { return isJob(ctx, sender, s, r) }
 	}
 	return sendAndWait(ctx, sender, s, o.waitTimeout)
 }
@@ -167,7 +176,7 @@ type sendProgress struct {
 	line    *console.Line
 	started time.Time
 	label   func(collectorID string) string
-	waits   bool // a wait follows, which prints the JSON
+	awaits  func(send.Result) bool // selects the files for the wait, which prints their JSON
 	// suggestTunnel is set until --tunnel has been suggested. It is never set if the command has that flag.
 	suggestTunnel atomic.Bool
 
@@ -175,7 +184,7 @@ type sendProgress struct {
 	expected, moved int64         // bytes
 	ended, arrived  int           // files
 	err             error         // errors from writing the output
-	sent            []send.Result // the results so far, if waits is set
+	sent            []send.Result // the results that awaits has selected
 }
 
 // Expect adjusts the total number of bytes to send.
@@ -237,13 +246,14 @@ func (s *sendProgress) collectorName(id string) string {
 
 // printResult prints the result for one file.
 func (s *sendProgress) printResult(d send.Result) {
+	isAwaited := s.awaits(d)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended++
 	if d.Arrived() {
 		s.arrived++
 	}
-	if s.waits {
+	if isAwaited {
 		s.sent = append(s.sent, d)
 	} else if s.JSON {
 		s.printJSONLocked(d)

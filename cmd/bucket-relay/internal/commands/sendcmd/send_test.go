@@ -18,7 +18,13 @@ import (
 
 // newSendProgress returns a sendProgress for the given files whose output is not a terminal.
 func newSendProgress(out, err *bytes.Buffer, files ...string) *sendProgress {
-	return &sendProgress{Call: &cli.Call{Args: files, Stdout: out, Stderr: err}, line: console.NewLine(err), started: time.Now(), label: httpapi.Catalog{}.Label}
+	return &sendProgress{
+		Call:    &cli.Call{Args: files, Stdout: out, Stderr: err},
+		line:    console.NewLine(err),
+		started: time.Now(),
+		label:   httpapi.Catalog{}.Label,
+		awaits:  func(send.Result) bool { return false },
+	}
 }
 
 func TestSendPrintsProgress(t *testing.T) {

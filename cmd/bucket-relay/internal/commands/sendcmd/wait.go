@@ -12,19 +12,21 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/send"
 )
 
-const sendWaitHelp = `With --wait, the command then waits until the consumers have processed the
-files. That needs inboxes with 'acknowledge: processed'. The wait outlasts an
-unreachable inbox. If an inbox has lost a file, the file is sent again as a
-possible duplicate, so leave it unchanged until the command ends. The wait ends
-after --wait-timeout, and after 23 hours at the latest. If several of these exit
-codes apply, the command uses the lowest one above 0:
+const sendWaitHelp = `For a pool of workers, the command then waits until they have processed the
+files, unless you give --wait=false. With --wait, it does so for any cluster.
+That needs inboxes that 'each' serves, or that have 'acknowledge: processed'.
+
+The wait outlasts an unreachable inbox. If an inbox has lost a file, the file is
+sent again as a possible duplicate, so leave it unchanged until the command
+ends. The wait ends after --wait-timeout, and after 23 hours at the latest. If
+several of these exit codes apply, the command uses the lowest one above 0:
 
   0  Every file was processed at all of its inboxes.
   1  A file was not delivered or was lost, or a signal has ended the command.
   2  The command line is invalid.
   3  A file has failed at its consumer, or was discarded.
   4  The files were delivered, but the outcome of one is not known.
-  5  An inbox does not acknowledge processed files. Nothing was sent.
+  5  --wait does not work with one of the inboxes. Nothing was sent.
 
 The first consumer decides the outcome. With 'each --out', a failure at a
 later hop only prolongs the wait, until the dead letter is retried or removed.`
@@ -48,13 +50,25 @@ func checkWait(ctx context.Context, sender *send.Sender, s *sendProgress) error 
 	return cli.WithExitCode(fmt.Errorf("nothing was sent, because --wait does not work with %s", console.Count(len(unable), "collector", "collectors")), exitNotAcknowledged)
 }
 
-// sendAndWait sends the files, waits until they are processed, and returns the command's result.
+// isJob reports whether a worker has taken a file, and says so if the command cannot find that out.
+func isJob(ctx context.Context, sender *send.Sender, s *sendProgress, r send.Result) bool {
+	isJob, err := sender.IsJob(ctx, r)
+	if err != nil {
+		s.line.Above(s.Stderr, fmt.Sprintf("%s: cannot wait until it is processed: %s", console.Printable(r.File), console.Printable(cli.Explain(err))))
+	}
+	return isJob
+}
+
+// sendAndWait sends the files, waits until those that s.awaits selects are processed, and returns the command's result.
 func sendAndWait(ctx context.Context, sender *send.Sender, s *sendProgress, timeout time.Duration) error {
-	if err := checkWait(ctx, sender, s); err != nil {
+	err := sendFiles(ctx, sender, s)
+	if len(s.sent) == 0 {
 		return err
 	}
-	_ = sendFiles(ctx, sender, s) // s.sent and s.err hold its errors
 	w := &waitProgress{sendProgress: s, since: time.Now(), files: len(s.sent)}
+	if s.arrived < len(s.Args) {
+		w.exitCode = 1
+	}
 	sender.Wait(ctx, s.sent, timeout, w, w.recordResult)
 	s.line.Erase()
 	if !s.JSON && len(s.Args) > 1 {

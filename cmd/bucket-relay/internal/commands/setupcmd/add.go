@@ -131,7 +131,6 @@ func (f *addFlags) run(ctx context.Context, c *cli.Call) error {
 		return err
 	}
 	warnOfOtherModes(c.Stderr, f.modes, others.clusters)
-	warnOfMixedPools(ctx, c.Stderr, update.Node, change, others.clusters)
 	next := append(others.allSteps(), f.alarms.stepsForMembers(ctx, update.Node, change, "add")...)
 	noteUnknownClusters(ctx, c.Stderr, update.Node, change.Next, alarms.Expect)
 	noteSwitchesLeftOn(c.Stderr, f.options, change.Next)

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
+	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // optionsPointer stands for optionsHelp in the help of init and join.
@@ -173,7 +174,8 @@ func printNewWarnings(w io.Writer, before, after config.Problems) {
 func noteDefaultArchives(w io.Writer, before, after config.Config) {
 	for _, u := range after.Uploaders {
 		if u.HasDefaultArchive && !slices.ContainsFunc(before.Uploaders, func(old config.Uploader) bool { return old.Archive == u.Archive }) {
-			fmt.Fprintf(w, "note: the files that %s delivers stay in %s, by default for a week; 'bucket-relay add --send CLUSTER' changes that with --archive or --no-archive\n", u.Spool, u.Archive)
+			fmt.Fprintf(w, "note: the files that %s delivers stay in %s for %s; 'bucket-relay add --send CLUSTER' changes that with "+
+				"--archive or --no-archive\n", u.Spool, u.Archive, message.Duration(u.Keep))
 		}
 	}
 }
@@ -203,8 +205,8 @@ func noteSwitchesLeftOn(w io.Writer, options setup.LocalOptions, cfg config.Conf
 
 // limitHelp continues cli.InboxOptionsHelp with an option that the centre cannot choose.
 const limitHelp = `
-With max_unfinished=N, a worker holds at most N files, and the rest wait at the
-senders. max_unfinished=auto follows the slots and the pace of 'each'.`
+A worker holds a few files for each slot, and the rest wait at the senders.
+max_unfinished=N lets it hold N files, which are then on two disks.`
 
 const localTimeLayout = "Mon 15:04 MST"
 

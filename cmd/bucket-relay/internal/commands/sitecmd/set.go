@@ -72,6 +72,7 @@ The exit code is 1 if a matching site had to be skipped.`,
 		noteNewClusters(ctx, c, change)
 		noteAbsentRights(c.Stderr, change, result)
 		noteDefaultZones(c.Stderr, change.SendOptions)
+		noteServedInboxes(c.Stderr, change.StopOptions)
 		if !asking.dryRun {
 			if result, err = applySiteChange(ctx, c, asking, change, result); err != nil {
 				return err
@@ -242,6 +243,16 @@ func noteAbsentRights(w io.Writer, change httpapi.SiteChange, r httpapi.SitesCha
 	}
 	for _, cluster := range added(collect, change.StopCollect) {
 		fmt.Fprintf(w, "warning: --no-collect %s: no matching site had that right; check the name\n", cluster)
+	}
+}
+
+// noteServedInboxes points out that the centre cannot turn off the defaults of an inbox that 'each' serves.
+func noteServedInboxes(w io.Writer, off config.OptionsByCluster) {
+	for _, cluster := range off.Clusters() {
+		if option := config.RetainOption(off[cluster]); option != "" {
+			fmt.Fprintf(w, "note: an inbox that 'each' serves has the option %s by default; to turn that off too, run %s at the site\n",
+				option, cli.Suggest("add", "--collect", cluster+",no-"+strings.Join(off[cluster], ",no-")))
+		}
 	}
 }
 

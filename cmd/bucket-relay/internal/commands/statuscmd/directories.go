@@ -34,7 +34,8 @@ type directoryStatus struct {
 	Running     []httpapi.RunningJob  `json:"running,omitempty"`
 	UnknownJobs []httpapi.UnknownJobs `json:"unknown_jobs,omitempty"`
 
-	spool httpapi.Spool
+	spool     httpapi.Spool
+	jobCounts []string // of the running and the waiting jobs, if the workers were asked
 }
 
 func newDirectoryStatus(s httpapi.Spool) directoryStatus {
@@ -87,9 +88,11 @@ func (d directoryStatus) print(out lines) {
 		return
 	}
 	out.add(string(d.Kind), text)
-	out.add("", d.progress()+view.AndRetained(d.spool.Retained))
 	if d.Account != nil && d.Account.Jobs.Files() > 0 {
-		out.add("", "jobs: "+view.Jobs(d.Account.Jobs))
+		out.add("", d.progress())
+		out.add("", "jobs: "+view.Jobs(d.Account.Jobs, d.jobCounts...))
+	} else {
+		out.add("", d.progress()+view.AndRetained(d.spool.Retained))
 	}
 	d.printJobs(out)
 	d.printWaiting(out)
@@ -136,7 +139,11 @@ func (d directoryStatus) destinations() string {
 func (d directoryStatus) inboxesOf(cluster string) string {
 	var names []string
 	for _, t := range d.spool.Targets {
-		if t.Cluster == cluster {
+		switch {
+		case t.Cluster != cluster:
+		case t.Host != "":
+			names = append(names, httpapi.CollectorName(cluster, t.Host))
+		default:
 			names = append(names, httpapi.ShortName(t.CollectorName))
 		}
 	}
@@ -198,6 +205,9 @@ func addJobs(ctx context.Context, c *cli.Call, dirs []directoryStatus) {
 		}
 		d.Running = slices.DeleteFunc(slices.Clone(list.Running), func(j httpapi.RunningJob) bool { return j.Spool != d.Name })
 		d.UnknownJobs = slices.DeleteFunc(slices.Clone(list.Unknown), func(u httpapi.UnknownJobs) bool { return u.Spool != d.Name })
+		if waiting := list.WaitingIn[d.Name]; waiting+len(d.Running) > 0 {
+			d.jobCounts = []string{fmt.Sprintf("%d running", len(d.Running)), fmt.Sprintf("%d waiting", waiting)}
+		}
 	}
 }
 

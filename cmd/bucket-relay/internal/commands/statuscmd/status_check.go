@@ -224,7 +224,7 @@ func andUnfinished(all []httpapi.InboxWork) string {
 	if files == 0 {
 		return ""
 	}
-	return "; workers have " + console.Count(files, "unfinished file", "unfinished files")
+	return "; workers have " + console.Count(files, "job", "jobs") + " waiting or running"
 }
 
 // printChecked prints the status line with its performance data, the remedy on a second line, and then the other problems.

@@ -116,9 +116,9 @@ func (w *waiting) printFailures(out io.Writer, result waitResult) {
 	fmt.Fprintln(out)
 	view.PrintFailed(out, result.Failed, false)
 	if more := result.Failures - len(result.Failed); more > 0 {
-		fmt.Fprintf(out, "and %d more; %s lists all\n", more, w.Suggest("dead", "ls", "--workers"))
+		fmt.Fprintf(out, "and %d more; %s lists all\n", more, w.Suggest("dead", "ls"))
 	}
-	fmt.Fprintf(out, "to run them again, use %s\n", w.Suggest("dead", "retry", "--workers", "--all"))
+	fmt.Fprintf(out, "to run them again, use %s\n", w.Suggest("dead", "retry", "--all"))
 	if slices.ContainsFunc(result.Directories, func(d httpapi.WaitedDirectory) bool { return d.Copied && d.Account.Jobs.Failed > 0 }) {
 		fmt.Fprintln(out, "if a copied file is at fault, correct it; its new version ends the failure")
 	}

@@ -41,6 +41,11 @@ func (p *Plan) Install(ctx context.Context, checkFlags []string, isWorking func(
 	if err != nil {
 		return err
 	}
+	if p.Settings.IsStage {
+		if err := service.CreateStageGroup(ctx); err != nil {
+			return err
+		}
+	}
 	undo, err := p.handOverJournals()
 	if err != nil {
 		return errors.Join(err, undo())

@@ -53,6 +53,9 @@ func (p *Plan) Open(path string) (string, error) {
 	if strings.HasPrefix(target+"/", p.Dir()+"/") {
 		return path, nil
 	}
+	if p.Settings.IsStage && strings.HasPrefix(target, service.ConfigDir+"/") {
+		return "", fmt.Errorf("a stage cannot use %s, because %s has the network key; choose another path", path, service.ConfigDir)
+	}
 	// An opened file is a mount, which hides a later replacement. Most files are only read, and need none.
 	isWritable := (info.IsDir() || p.mayWrite(target)) && !strings.HasPrefix(target, service.ConfigDir+"/")
 	named := path

@@ -1,0 +1,76 @@
+package transfer
+
+import (
+	"context"
+	"time"
+
+	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
+	"github.com/bucket-relay/bucket-relay/spool"
+)
+
+// This file connects the workers and senders of version 0.12.0 with those of this version.
+
+const (
+	pathInspect         spool.WorkerAction = "inspect"
+	pathWithdraw        spool.WorkerAction = "withdraw"
+	pathWithdrawRetries spool.WorkerAction = "withdraw-retries"
+)
+
+// formerOrders has the orders that such a sender states as paths.
+var formerOrders = []spool.WorkerAction{spool.WorkerRemove, spool.WorkerKeep}
+
+// formerPaths adds the requests that change nothing here. That sender would not verify its copy before it withdraws a file,
+// so the file stays, as if its consumer had begun it.
+var formerPaths = append([]spool.WorkerAction{pathInspect, pathWithdraw, pathWithdrawRetries}, formerOrders...)
+
+// formerRecalls has the first of the two requests that such a worker needs for a recall.
+var formerRecalls = map[spool.WorkerAction]spool.WorkerAction{
+	spool.WorkerRecall:        pathWithdraw,
+	spool.WorkerRecallRetries: pathWithdrawRetries,
+}
+
+// isDeclined reports whether a collector does not offer a request.
+func isDeclined(err error) bool {
+	return err != nil && link.ErrorOf(err).Code == link.CodeNotAcknowledged
+}
+
+// orderAtFormerWorker sends an order as a path. A recall has the files withdrawn, and then removed. If the second request is
+// lost, the worker restores them.
+func (c *Client) orderAtFormerWorker(ctx context.Context, to link.Endpoint, cluster string, f spool.Follow) (spool.WorkerReport, error) {
+	send := func(path spool.WorkerAction, keys []string) (spool.WorkerReport, error) {
+		return c.askWorker(ctx, c.newRequest(methodAsk, to, string(path)), to, cluster, keys, 0)
+	}
+	withdraw, isRecall := formerRecalls[f.Order]
+	if !isRecall {
+		return send(f.Order, f.Keys)
+	}
+	report, err := send(withdraw, f.Keys)
+	var withdrawn []string
+	for i, p := range report.States {
+		if p.State.IsRecalled() {
+			withdrawn = append(withdrawn, f.Keys[i])
+		}
+	}
+	if len(withdrawn) == 0 {
+		return report, err
+	}
+	_, err = send(spool.WorkerRemove, withdrawn)
+	return report, err
+}
+
+// followFormerWorker asks for the load, and then for the states. Such a worker holds a request for [spool.MaxHold] or
+// not at all, so a short hold is left out.
+func (c *Client) followFormerWorker(ctx context.Context, to link.Endpoint, cluster string, f spool.Follow) (spool.WorkerReport, error) {
+	req := c.newRequest(methodAsk, to, string(pathInspect))
+	var hold time.Duration
+	if f.Hold >= time.Second {
+		hold = spool.MaxHold
+		req.Header.Set(headerAwait, f.Known.Fingerprint())
+	}
+	report, err := c.askWorker(ctx, req, to, cluster, nil, hold)
+	if err != nil || len(f.Keys) == 0 {
+		return report, err
+	}
+	report.States, err = c.Ask(ctx, to, cluster, f.Keys)
+	return report, err
+}
