@@ -46,6 +46,29 @@ func TestRetryGoesToAnotherWorkerAndCountsAsAnAttempt(t *testing.T) {
 	})
 }
 
+// Only the sender knows the attempts at other workers, so the last worker uses all of its own.
+func TestJobWhoseSenderIsGoneForGoodEndsAtItsWorker(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1, tries)
+		j := f.submit(failingLater, lease+10*time.Second)
+		sender := f.awaitRun(0)
+		for n := range tries {
+			f.awaitRun(n + 1)
+		}
+		sender.faults <- fault{isReplaced, restartDelay}
+		f.awaitOutcomes(10 * time.Minute)
+		f.remove(j)
+		f.awaitAllOK(longSleep)
+		f.update(func() {
+			orphans := slices.DeleteFunc(slices.Clone(f.runs), func(r *run) bool { return !r.isOrphan })
+			if len(orphans) != tries-1 {
+				t.Errorf("the attempts without a sender are %v", orphans)
+			}
+		})
+	})
+}
+
 func TestReturningWorkerLeavesItsOldJobsAlone(t *testing.T) {
 	t.Parallel()
 	for _, absence := range []fault{{resumes, 2 * lease}, {sleeps, 2 * lease}, {sleeps, longSleep}} {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -236,6 +237,12 @@ func (f *farm) findInputs() {
 			f.resultHasArrived(readRun(path))
 		}
 	}
+}
+
+// retainsResult reports whether the machine of a run still has the run's result.
+func (f *farm) retainsResult(r *run) bool {
+	m := f.machines[slices.IndexFunc(f.machines, func(m *machine) bool { return m.host == r.host })]
+	return slices.ContainsFunc(glob(m.dir, "*/results/.relay/queues/*/*"), func(path string) bool { return readRun(path) == r.number })
 }
 
 func (f *farm) findJobs() {

@@ -67,11 +67,7 @@ func newScenario(seed uint64) scenario {
 func TestSenderOwnsEveryJob(t *testing.T) {
 	tier.Quick(t, "Every job ends")
 	tier.NoRace(t)
-	seeds := tier.Sample[uint64](t, 2, 30)
-	if tier.IsQuickRun(t) {
-		seeds = 1
-	}
-	for seed := range seeds {
+	for seed := range tier.Sample[uint64](t, 1, 30) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			simnet.Test(t, newScenario(seed).run)

@@ -244,6 +244,9 @@ func (m *machine) runCommand(kill context.Context, p *process, a command.Attempt
 	defer p.running.Add(-1)
 	attempt, _ := strconv.Atoi(variable(a, "RELAY_ATTEMPT")) // the runner sets a number
 	r := m.farm.beginRun(m.host, p, variable(a, "RELAY_NAME"), readRun(a.Paths.Input), attempt)
+	if from := r.input.from; from != nil && !m.farm.retainsResult(from) {
+		m.farm.update(func() { r.isOrphan = true })
+	}
 	isPoison := r.effect == killsWorker || r.effect == stopsWorker
 	for left := r.job.takes; left > 0 || isPoison; {
 		if !await.Sleep(kill, commandStep) {

@@ -67,11 +67,17 @@ func (f *farm) wantStillFailed(before []*job) {
 
 // wantBoundedRuns checks the limits on the runs and the attempts of each input. An attempt is exempt if an outage may
 // have kept it from the sender. A run is exempt if the sender has restarted before it could count the run, or if the worker
-// has given up waiting for the sender.
+// has given up waiting for the sender. Only its worker's own limit applies to a job that has no sender any more.
 func (rec *record) wantBoundedRuns() {
 	poisoned := map[input]int{}
 	attempts := map[input]int{}
 	for _, r := range rec.runs {
+		if r.attempt > tries {
+			rec.errorf("%s is attempt number %d of its worker", r, r.attempt)
+		}
+		if r.isOrphan {
+			continue
+		}
 		isPoison := r.effect == killsWorker || r.effect == stopsWorker
 		if isPoison && !rec.hasLostSender(r) && !rec.hasBegunWithoutLease(r) {
 			poisoned[r.input]++

@@ -87,6 +87,8 @@ type run struct {
 	host    string
 	process *process
 	attempt int
+	// isOrphan says that the worker that has sent the input no longer had it, for example after the loss of its disk.
+	isOrphan bool
 
 	began, ended time.Time
 	outcome      runOutcome
