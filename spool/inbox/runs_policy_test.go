@@ -352,6 +352,16 @@ func TestLateRunOfADeletedOriginalEndsItsIncompleteRuns(t *testing.T) {
 	}
 }
 
+func TestSuccessorEndsTheIncompleteRunsOfADeletedOriginal(t *testing.T) {
+	dir := t.TempDir()
+	in := mustInbox(t, dir)
+	newTestRun("film.avi", 1, "first", "film.mp4").mustSend(t, in)
+	newTestRun("film.avi", 2, "killed", "film.jpg", "film.mp4").mustSend(t, in, 0)
+	newTestRun("film.mkv", 5, "mkv", "film.mp4").with(func(r *spool.Run) { r.Deleted = r.Deleted.With("film.avi") }).mustSend(t, in)
+	wantTree(t, dir, "film.mp4=mkv")
+	want(t, "stage", relayEntries(t, dir, stageDir), []string{})
+}
+
 func TestSenderThatHasLostItsOutboxKeepsItsNames(t *testing.T) {
 	dir := t.TempDir()
 	in := mustInbox(t, dir)

@@ -192,7 +192,7 @@ func (b *runBatch) publishAll(lasts []*staging) (err error) {
 		return err
 	}
 	for _, s := range finished {
-		if err := b.discardOthers(s.claims.Run); err != nil {
+		if err := b.discardOthers(s.claims.runPlan); err != nil {
 			return err
 		}
 		s.row.publishedAs = s.claims.Place.pathOf(s.row.publishedAs, s.claims.Run.Results-1)
@@ -278,7 +278,7 @@ func (b *runBatch) dropRun(last *staging, v verdict) error {
 		if err := b.discard(p, ""); err != nil {
 			return err
 		}
-		if err := b.discardOthers(p.Run); err != nil {
+		if err := b.discardOthers(p); err != nil {
 			return err
 		}
 	}

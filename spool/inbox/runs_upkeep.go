@@ -185,15 +185,22 @@ func (rs *runStore) finishInterrupted() error {
 	})
 }
 
-// discardOthers removes the incomplete runs that a published run has made needless.
-func (b *runBatch) discardOthers(run spool.Run) error {
-	return eachRecord(b.runs.ledger(), bucketRuns, string(run.Owner()), func(_ string, other runRecord) error {
-		v, err := b.runs.verdictOf(other.runPlan)
-		if err != nil || v == runWanted {
+// discardOthers removes the incomplete runs that a published run has made needless. They belong to its input, or to the
+// deleted originals that its input follows.
+func (b *runBatch) discardOthers(p runPlan) error {
+	for _, owner := range append([]spool.InputID{p.Run.Owner()}, p.Predecessors...) {
+		err := eachRecord(b.runs.ledger(), bucketRuns, string(owner), func(_ string, other runRecord) error {
+			v, err := b.runs.verdictOf(other.runPlan)
+			if err != nil || v == runWanted {
+				return err
+			}
+			return b.discard(other.runPlan, "")
+		})
+		if err != nil {
 			return err
 		}
-		return b.discard(other.runPlan, "")
-	})
+	}
+	return nil
 }
 
 // recordRejection discards the run of a result that has got a final error, or marks it as stranded. It returns the
