@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
@@ -31,6 +33,7 @@ type Tree struct {
 	IgnoresCase bool
 
 	mkdirMu sync.Mutex // held while a directory is created
+	held    heldTrail
 
 	mu      sync.Mutex
 	changes int            // counts changes; guarded by mu, like changed
@@ -85,9 +88,14 @@ func (t *Tree) Sync() error {
 	if err := t.Dir.Sync(); err != nil || len(changed) == 0 {
 		return err
 	}
+	byDepth := map[int][]string{}
 	for _, dir := range slices.Sorted(maps.Keys(changed)) {
-		err := t.withParent(dir+"/.", false, func(d Dir, _ string) error { return d.Sync() })
-		if err != nil && !isChangedByOthers(err) {
+		depth := strings.Count(dir, "/")
+		byDepth[depth] = append(byDepth[depth], dir)
+	}
+	defer t.Hold()()
+	for _, depth := range slices.Sorted(maps.Keys(byDepth)) {
+		if err := t.syncDirs(byDepth[depth]); err != nil {
 			return err
 		}
 	}
@@ -95,6 +103,30 @@ func (t *Tree) Sync() error {
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.changed, func(dir string, last int) bool { return changed[dir] == last })
 	return nil
+}
+
+// dirsPerSyncer and maxSyncers decide how many goroutines sync directories. Concurrent syncs share the flushes of the disk's
+// cache, and each occupies a thread.
+const (
+	dirsPerSyncer = 4
+	maxSyncers    = 16
+)
+
+// syncDirs syncs subdirectories in any order.
+func (t *Tree) syncDirs(dirs []string) error {
+	var syncers errgroup.Group
+	for share := range slices.Chunk(dirs, max(dirsPerSyncer, len(dirs)/maxSyncers+1)) {
+		syncers.Go(func() error {
+			for _, dir := range share {
+				err := t.withParent(dir+"/.", false, func(d Dir, _ string) error { return d.Sync() })
+				if err != nil && !isChangedByOthers(err) {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return syncers.Wait()
 }
 
 // isChangedByOthers reports whether err means that another process has removed or replaced a directory, or
@@ -113,14 +145,14 @@ func (t *Tree) withParent(path string, create bool, do func(d Dir, name string) 
 	if !fs.ValidPath(dir) || dir == "." || name == "" || name == ".." {
 		return &fs.PathError{Op: "open", Path: path, Err: fs.ErrInvalid}
 	}
-	d, err := t.open(dir, create)
+	steps, d, err := t.follow(t.held.take(), dir, create)
+	defer t.held.put(steps)
 	if err != nil {
 		return err
 	}
 	if err = do(d, name); err == nil && create {
 		t.markChanged(dir)
 	}
-	_ = d.Close() // durability is handled by Sync
 	return err
 }
 
@@ -138,30 +170,40 @@ func (t *Tree) OpenDir(path string) (d Dir, err error) {
 }
 
 // EnsureDir is like OpenDir, and creates missing directories with the permissions of their parents.
-func (t *Tree) EnsureDir(path string) (Dir, error) { return t.open(path, true) }
+func (t *Tree) EnsureDir(path string) (Dir, error) {
+	steps, d, err := t.follow(nil, path, true)
+	if err == nil {
+		steps = steps[:len(steps)-1] // the caller closes d
+	}
+	steps.cut(0)
+	return d, err
+}
 
-// open opens a subdirectory, and creates missing directories if create is set.
-func (t *Tree) open(path string, create bool) (Dir, error) {
+// follow opens a subdirectory, and creates missing directories if create is set. It reuses the steps of an earlier path
+// that still apply. The returned trail owns the directory, and is also valid after an error.
+func (t *Tree) follow(steps trail, path string, create bool) (trail, Dir, error) {
 	at := t.Dir
-	for done, rest := 0, path; rest != ""; {
-		name, remainder, _ := strings.Cut(rest, "/")
-		next, err := at.Sub(name, false)
-		if create && errors.Is(err, fs.ErrNotExist) {
-			if next, err = t.mkdir(at, name); err == nil && done > 0 {
-				t.markChanged(path[:done-1])
+	var depth, done int
+	for name := range strings.SplitSeq(path, "/") {
+		if depth == len(steps) || !steps[depth].leadsTo(at, name) {
+			steps = steps.cut(depth)
+			next, err := at.Sub(name, false)
+			if create && errors.Is(err, fs.ErrNotExist) {
+				next, err = t.mkdir(at, name)
+				if err == nil && depth > 0 {
+					t.markChanged(path[:done-1])
+				}
 			}
+			if err != nil {
+				return steps, nil, err
+			}
+			steps = append(steps, trailStep{name: name, dir: next})
 		}
-		if at != t.Dir {
-			_ = at.Close() // nothing was written to it
-		}
-		if err != nil {
-			return nil, err
-		}
-		at = next
-		rest = remainder
+		at = steps[depth].dir
+		depth++
 		done += len(name) + 1
 	}
-	return at, nil
+	return steps, at, nil
 }
 
 // mkdir creates a directory with the permissions of its parent, so that a reader of the parent can

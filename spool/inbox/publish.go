@@ -221,6 +221,7 @@ func (p *publisher) publishGroup(group []*staging) {
 		failAll(group, diskError(err))
 		return
 	}
+	defer in.dirs.root.Hold()()
 	names := newRenamer(in)
 	names.checkFirst = p.hadConflict || hasChain(group) || hasDuplicateNames(group) // a conflict at the rename would end a chain
 	for _, s := range group {

@@ -128,6 +128,7 @@ func (cl *claimer) enqueue(c *claimBatch) error {
 	if c.isNew() {
 		cl.inProgress.Store(int64(len(c.files))) // before the finder drops them, so that Stats misses none
 	}
+	defer cl.root.Hold()()
 	failed := false
 	c.files = slices.DeleteFunc(c.files, func(f *claim) bool {
 		if failed && cl.ordered {

@@ -243,6 +243,9 @@ func (r *findState) done() bool {
 // from reading the directory and may be returned together with files. A file that cannot be taken
 // causes no error. It is counted in Stats with its reason.
 func (f *Finder) Find(ctx context.Context, max int, admit func(File) File) (ready []*File, more bool, err error) {
+	if f.cfg.Subdirectories && f.cfg.Kept == nil { // a copier keeps its directories open itself
+		defer f.dir.Hold()()
+	}
 	f.checker.contentBytes = 0
 	r := &findState{
 		ctx:          ctx,
