@@ -179,7 +179,7 @@ func (u *unsettledFiles) readInto(ctx context.Context, v remote.Version, w *stag
 	w.changed = file.capture.changed
 	w.tag = file.capture.tag
 	_, err := w.Write(file.capture.memory.Bytes())
-	return content{digest: ledger.Sum(w.digest.Sum(nil)), prefix: w.prefix}, err
+	return w.content(), err
 }
 
 // readTwice returns the content that the file had between two reads, when it was closed.

@@ -335,7 +335,7 @@ func (d *sourceDir) createdAt(f *intake.File) time.Time {
 func (d *sourceDir) readInto(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
 	w.digest = sha256.New()
 	err := d.Read(ctx, v, nil, w)
-	return content{digest: ledger.Sum(w.digest.Sum(nil)), prefix: w.prefix}, cmp.Or(ctx.Err(), err)
+	return w.content(), cmp.Or(ctx.Err(), err)
 }
 
 // firstName chooses an example that does not depend on the order of a listing. example may be "".

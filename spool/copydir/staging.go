@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
@@ -24,6 +25,10 @@ const (
 	minSyncAll = 16
 	// maxScanWait is how long a batch waits for a program that has opened its staged files, such as a virus scanner.
 	maxScanWait = time.Minute
+	// minNotedSize is the size from which the uploader gets a copy's digest. It reads smaller files before it sends them.
+	minNotedSize = 16 << 20
+	// writeBehindBytes is the interval at which a large copy goes to the disk while it is still being made.
+	writeBehindBytes = 4 << 20
 )
 
 var errNotQueued = errors.New("cannot move copies into their queues; the node's log has the cause")
@@ -88,7 +93,11 @@ func (s *staging) add(ctx context.Context, e ledger.Entry, r ledger.Record, targ
 		return err
 	}
 	if set := ledger.NewTargetSet(now); !set.IsEmpty() {
-		s.files = append(s.files, stagedFor(name, e.Name, set))
+		file := stagedFor(name, e.Name, set)
+		if r.Size >= minNotedSize {
+			file.Digest = new(read.sha256)
+		}
+		s.files = append(s.files, file)
 		s.names[set] = append(s.names[set], name)
 	}
 	s.bytes += r.Size
@@ -195,7 +204,8 @@ func stagedFor(entry, name string, targets ledger.TargetSet) outbox.Staged {
 
 // content describes the bytes of a version that has been read.
 type content struct {
-	digest  ledger.Sum
+	sha256  spool.Digest
+	digest  ledger.Sum // the part of sha256 that the log stores
 	prefix  ledger.Sum // the digest of as many bytes as the previous version had; zero if that is unknown
 	changed time.Time  // of the original; only copyWriter.write sets it
 	tag     string     // likewise
@@ -216,6 +226,12 @@ type stagedWriter struct {
 	changed  time.Time
 	tag      string // has the hops of a file that an inbox has published
 	isClone  bool
+}
+
+// content describes the bytes that have been written.
+func (w *stagedWriter) content() content {
+	sum := spool.Digest(w.digest.Sum(nil))
+	return content{sha256: sum, digest: ledger.Sum(sum[:]), prefix: w.prefix}
 }
 
 // begin is called with the open original before its content is written.
@@ -256,6 +272,9 @@ func (w *stagedWriter) Write(p []byte) (int, error) {
 	}
 	if w.file == nil || w.isClone {
 		return len(p), nil
+	}
+	if w.pause != nil && w.written%writeBehindBytes < int64(len(p)) {
+		disk.WriteBehind(w.file)
 	}
 	return w.file.Write(p)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -94,6 +95,8 @@ type Staged struct {
 	Entry string // its name in the directory that holds it
 	Name  string // the name under which it is sent
 	To    []intake.Recipient
+	// Digest, if not nil, is that of the bytes that were written to the file. It becomes the Note of the file's items.
+	Digest *spool.Digest
 }
 
 // Enqueue durably moves files into their queues. The directory "from" must be on the outbox's file system. A file that
@@ -116,9 +119,14 @@ func (o *Outbox) Enqueue(from disk.Dir, files []Staged) error {
 	// Without the sync, a power cut could keep a queued file's old name too.
 	c := &claimBatch{alloc: o.ids.begin(), state: batchRequeued, onQueued: func([]*claim) error { return from.Sync() }}
 	for _, f := range files {
-		if len(f.To) > 0 {
-			c.files = append(c.files, &claim{File: &intake.File{Name: f.Name, To: f.To}, id: o.ids.next(false), from: from, fromName: f.Entry})
+		if len(f.To) == 0 {
+			continue
 		}
+		one := &claim{File: &intake.File{Name: f.Name, To: f.To}, id: o.ids.next(false), from: from, fromName: f.Entry}
+		if f.Digest != nil {
+			one.sourceItem.Note = *f.Digest
+		}
+		c.files = append(c.files, one)
 	}
 	return o.claims.enqueueSuccessors(c, func(one *claim) positionRecord { return positionRecord{first: keyOf(one.id.Epoch, one.id.Seq)} })
 }

@@ -81,6 +81,10 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 	o.Body = src
 	release = func() { _ = src.Close() }
 	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
+		if copied, isKnown := f.item.Note.(spool.Digest); isKnown { // the collector compares it
+			o.Digest = &copied
+			return o, release, src.Unchanged()
+		}
 		hasher := src.NewHasher()
 		o.Body = hasher
 		o.LateDigest = hasher.Sum

@@ -18,6 +18,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
 	"github.com/bucket-relay/bucket-relay/spool"
+	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
@@ -97,6 +98,44 @@ func TestOnlyAFirstAttemptIsHashedWhileItIsSent(t *testing.T) {
 		if got := mayStream(d); got != tc.want {
 			t.Errorf("%s: %v, want %v", tc.name, got, tc.want)
 		}
+	}
+}
+
+func TestStagedFileIsOfferedWithTheDigestOfItsOriginal(t *testing.T) {
+	dir := t.TempDir()
+	ob, err := outbox.Open(t.Context(), outbox.Config{Dir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = ob.Close() }()
+	stagePath := t.TempDir()
+	if err := os.WriteFile(filepath.Join(stagePath, "copy"), make([]byte, schedule.MaxSmallSize+1), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	stage, err := disk.Open(stagePath)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = stage.Close() }()
+	original := spool.Digest{1}
+	if err := ob.Enqueue(stage, []outbox.Staged{{Entry: "copy", Name: "f", To: []intake.Recipient{{Queue: "c@a"}}, Digest: &original}}); err != nil {
+		t.Fatal(err)
+	}
+	files, err := ob.Queue("c@a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	items, err := files.Dequeue(t.Context(), 1)
+	if err != nil || len(items) != 1 {
+		t.Fatal(items, err)
+	}
+	o, release, err := newReader().open(t.Context(), files, newFile(items[0], time.Now()), hashStreamed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	if o.LateDigest != nil || o.Digest == nil || *o.Digest != original {
+		t.Errorf("the offer has the digest %v, or hashes the copy again", o.Digest)
 	}
 }
 
