@@ -45,7 +45,7 @@ func openFile(ctx context.Context, path string, progress Progress) (*file, error
 		return nil, err
 	}
 	body := progressReader{f, func(upTo int64) { progress.Reading(path, upTo, stat.Size()) }}
-	_, err = io.CopyBuffer(h, contextReader{ctx, io.NewSectionReader(body, 0, stat.Size())}, make([]byte, 256<<10))
+	_, err = io.CopyBuffer(h, contextReader{ctx, io.NewSectionReader(body, 0, stat.Size())}, make([]byte, min(256<<10, stat.Size()+1)))
 	if err = errors.Join(err, f.unchanged()); err != nil {
 		_ = f.Close() // read-only
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
@@ -31,7 +32,7 @@ type Config struct {
 	// Timeout is how long a collector may fail without progress before the sender gives up. With 0,
 	// the sender gives up at the first failure for which no other collector can take over.
 	Timeout time.Duration
-	// Parallel is the number of files in flight at once. Values below 1 mean 1.
+	// Parallel is the number of uploads at a time. Small files may share an upload, unless it is 1. Values below 1 mean 1.
 	Parallel int
 	// Access holds the credentials to present to collectors.
 	Access httpapi.Access
@@ -114,7 +115,7 @@ type Sender struct {
 	fetchedAt    time.Time                     // when the cluster was last fetched
 	failingSince map[fsm.CollectorID]time.Time // start of each collector's failures without progress
 	retaining    []fsm.CollectorID             // the collectors whose receipts show acknowledge: processed
-	links        map[link.Endpoint]link.Link
+	links        map[link.Endpoint]*batchingLink
 	workers      map[fsm.CollectorID]workerState
 }
 
@@ -124,10 +125,11 @@ type Sender struct {
 // Open returns the source's error or, if the cluster does not exist, an error that lists the known
 // clusters.
 func Open(ctx context.Context, cfg Config) (*Sender, error) {
+	cfg.Parallel = max(1, cfg.Parallel)
 	s := &Sender{
 		cfg:          cfg,
 		failingSince: make(map[fsm.CollectorID]time.Time),
-		links:        make(map[link.Endpoint]link.Link),
+		links:        make(map[link.Endpoint]*batchingLink),
 		workers:      make(map[fsm.CollectorID]workerState),
 	}
 	if err := s.refreshLocked(ctx); err != nil {
@@ -140,24 +142,29 @@ func Open(ctx context.Context, cfg Config) (*Sender, error) {
 // Close closes the connections to the collectors. It must not be called while Send is running.
 func (s *Sender) Close() { s.pool.Close() }
 
-// Send sends the files, up to Config.Parallel at a time, and reports whether all of them arrived.
+// Send sends the files, and reports whether all of them arrived.
 //
 // It calls done as each file finishes, concurrently and in no particular order, and returns after
 // the last call has returned. When ctx ends, all unacknowledged files fail.
 func (s *Sender) Send(ctx context.Context, files []string, progress Progress, done func(Result)) bool {
-	var group errgroup.Group
-	group.SetLimit(max(1, s.cfg.Parallel))
 	var expected int64
+	sizes := make([]int64, len(files))
 	for n, path := range files {
 		if stat, err := statRegular(path); err == nil {
 			copies, _ := s.recipients(ctx, path, n)
+			sizes[n] = stat.Size()
 			expected += stat.Size() * int64(len(copies))
 		}
 	}
 	progress.Expect(expected)
 	run := strings.ToLower(rand.Text()) // 128 random bits make this call's ids unique
+	var group errgroup.Group
+	inFlight := semaphore.NewWeighted(int64(s.cfg.Parallel) * filesPerRequest)
 	for n, path := range files {
+		weight := s.weightOf(sizes[n])
+		_ = inFlight.Acquire(context.WithoutCancel(ctx), weight) // it cannot fail; each file needs its result
 		group.Go(func() error {
+			defer inFlight.Release(weight)
 			r := s.sendFile(ctx, path, n, fmt.Sprintf("send-%s-%d", run, n+1), progress)
 			done(r)
 			if !r.Arrived() {
@@ -221,12 +228,12 @@ func (s *Sender) sendFile(ctx context.Context, path string, n int, id string, pr
 
 // linkTo returns the link to a collector. All files share the link, so it has to learn the
 // collector's capabilities only once.
-func (s *Sender) linkTo(c fsm.Collector) link.Link {
+func (s *Sender) linkTo(c fsm.Collector) *batchingLink {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	to := link.EndpointOf(s.network, c)
 	if s.links[to] == nil {
-		s.links[to] = s.pool.Open(to)
+		s.links[to] = newBatchingLink(s.pool.Open(to), s.cfg.Parallel)
 	}
 	return s.links[to]
 }

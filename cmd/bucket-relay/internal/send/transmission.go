@@ -153,7 +153,7 @@ func (c *transmission) attempt(ctx context.Context) (Receipt, error) {
 	o.MTime = c.file.mtime
 	o.Digest = &c.file.digest
 	o.PossibleDuplicate = c.duplicate
-	result := c.linkTo(c.to()).Send(ctx, []link.Offer{o})[0]
+	result := c.linkTo(c.to()).sendOne(ctx, o)
 	receipt, err := result.Receipt, result.Err
 	if err != nil {
 		return receipt, err

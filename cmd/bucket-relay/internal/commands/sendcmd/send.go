@@ -76,7 +76,7 @@ func NewSend() *cobra.Command {
 	cli.DurationVar(cmd, &o.timeout, "timeout", time.Minute, "how long to retry an inbox that makes no progress")
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the consumers have processed the files (default: only for a pool of workers)")
 	cli.DurationVar(cmd, &o.waitTimeout, "wait-timeout", send.MaxWait, "how long to wait after the last upload; at most 23h")
-	cmd.Flags().IntVar(&o.parallel, "parallel", 4, "maximum number of files in flight")
+	cmd.Flags().IntVar(&o.parallel, "parallel", 4, "maximum number of uploads at a time; small files share an upload unless this is 1")
 	cmd.Flags().StringVar(&o.modeName, "compress", string(compress.Auto), "when to compress: auto (on slow links), never or always")
 	cmd.Flags().BoolVar(&o.alwaysTunnel, "tunnel", false, "connect only to the member in --addr, which relays to all inboxes")
 	cli.CompleteFlag(cmd, "compress", cli.OneOf("auto", "never", "always"))
