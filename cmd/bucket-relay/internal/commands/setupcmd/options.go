@@ -15,7 +15,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/setup"
 	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/config/sendwindow"
-	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
 // optionsPointer stands for optionsHelp in the help of init and join.
@@ -175,7 +174,7 @@ func noteDefaultArchives(w io.Writer, before, after config.Config) {
 	for _, u := range after.Uploaders {
 		if u.HasDefaultArchive && !slices.ContainsFunc(before.Uploaders, func(old config.Uploader) bool { return old.Archive == u.Archive }) {
 			fmt.Fprintf(w, "note: the files that %s delivers stay in %s for %s; 'bucket-relay add --send CLUSTER' changes that with "+
-				"--archive or --no-archive\n", u.Spool, u.Archive, message.Duration(u.Keep))
+				"--archive or --no-archive\n", u.Spool, u.Archive, console.Age(u.Keep))
 		}
 	}
 }
