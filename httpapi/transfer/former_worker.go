@@ -8,7 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// This file connects the workers and senders of version 0.12.0 with those of this version.
+// This file lets this version work with the workers and senders of version 0.12.0.
 
 const (
 	pathInspect         spool.WorkerAction = "inspect"

@@ -92,7 +92,7 @@ const (
 // SupportsProcessed reports whether the file system of dir is suitable for [AcknowledgeProcessed].
 func SupportsProcessed(dir string) bool { return inbox.CheckTags(dir) == nil }
 
-// Served returns the settings that are in force while `bucket-relay each` serves the inbox. mode is that of its cluster.
+// Served returns the settings that are in force while `bucket-relay each` serves the inbox. mode is its cluster's mode.
 // The caller must check [SupportsProcessed].
 //
 // A numbered inbox becomes no worker, because the files behind a failed one would use up the worker's limit.

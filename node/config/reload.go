@@ -81,7 +81,7 @@ func (u Uploader) SameButRules(v Uploader) bool {
 type settingField struct {
 	name       string
 	reloadable bool
-	isStated   bool // the field only tells a stated default from a missing setting, whose value is in another field
+	isStated   bool // the field only distinguishes a stated default from a missing setting, whose value is in another field
 	value      reflect.Value
 }
 

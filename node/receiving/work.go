@@ -112,7 +112,7 @@ func (s EachStatus) workState(unread inbox.Unread) httpapi.WorkState {
 	return httpapi.WorkOK
 }
 
-// holdsOnlySpareFiles reports whether the unread files are those that a worker keeps ready for its busy slots. Their age is
+// holdsOnlySpareFiles reports whether the unread files are the jobs that a worker keeps ready for its busy slots. Their age is
 // the length of a job, and the backlog waits at the senders. Senders other than outboxes can exceed the default limit.
 func (s EachStatus) holdsOnlySpareFiles(unread int) bool {
 	isWithinDefault := s.isWorker && unread <= 2*max(1, s.Serving.Slots)

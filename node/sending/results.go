@@ -238,7 +238,7 @@ func isNeedless(state spool.ResultState, isCache bool) bool {
 }
 
 // scanResults returns the results of scan, but stops waiting for a disk that hangs. Unless the outbox belongs to a cache,
-// which has no other files, it omits those that no runner follows.
+// which has no other files, it omits the results that no runner follows.
 func (r *role) scanResults(scan func() ([]outbox.Result, error), isCache bool) ([]outbox.Result, error) {
 	var all []outbox.Result // belongs to the scan's goroutine after a stall
 	err := diskguard.UnlessStalled(r.monitor, func() (err error) {

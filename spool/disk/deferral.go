@@ -33,7 +33,7 @@ func (s *Deferral) End() error {
 	return err
 }
 
-// Write calls write, and tells it whether to omit its syncs. End waits for that call.
+// Write calls write, whose argument says whether to omit the syncs. End waits for that call.
 func (s *Deferral) Write(write func(omitsSyncs bool) error) error {
 	if s == nil {
 		return write(false)

@@ -95,7 +95,7 @@ type Staged struct {
 	Entry string // its name in the directory that holds it
 	Name  string // the name under which it is sent
 	To    []intake.Recipient
-	// Digest, if not nil, is that of the bytes that were written to the file. It becomes the Note of the file's items.
+	// Digest, if not nil, covers the bytes that were written to the file. It becomes the Note of the file's items.
 	Digest *spool.Digest
 }
 

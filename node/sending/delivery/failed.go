@@ -131,7 +131,7 @@ func (ff *FailedFiles) GiveUp(ctx context.Context) error {
 	return ff.change(ctx, func(FailedFile) bool { return true }, giveUp, keepsDeadLetters)
 }
 
-// Entries returns the selected files without a request to their holders. The queue of an entry is the one that retains
+// Entries returns the selected files without a request to their holders. An entry names the queue that retains
 // the file. isSettled has the files whose failure no operator of a collector can end.
 func (ff *FailedFiles) Entries() (entries []outbox.DeadEntry, isSettled map[spool.ID]bool) {
 	isSettled = map[spool.ID]bool{}

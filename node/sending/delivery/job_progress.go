@@ -59,7 +59,7 @@ func (q *queue) recordRetriesThere(qu *query, states []spool.Processing) {
 	isRetried := func(f *retainedFile) bool { return f.job().State == job.Failed && !qu.holder.keepsFailure(f) }
 	for _, b := range q.selectAmong(qu.holder, unknown, isRetried) {
 		if err := b.recordRetries(b.files); err != nil && !q.env.stopped(err) {
-			q.env.cfg.Logger.Warn("cannot record a retry, so its results may mix with those of the failed run", "queue", q.name,
+			q.env.cfg.Logger.Warn("cannot record a retry, so its results may mix with the results of the failed run", "queue", q.name,
 				"err", err, "remedy", diskRemedy(q.env.outbox))
 		}
 	}

@@ -38,7 +38,7 @@ var (
 )
 
 // placeholder returns the entry of a lost file. Its ID is derived from the tracking id, so a repeated call finds the
-// same entry. The ID lacks that of the journal, which is in no name.
+// same entry. The ID omits the journal's id, which is in no name.
 func placeholder(id spool.TrackingID, path string) Dead {
 	seq, _ := strconv.ParseUint(string(id), 16, 64) // a tracking id is hexadecimal
 	return Dead{ID: spool.ID{Seq: seq>>12 | 1}, Name: path}

@@ -25,7 +25,7 @@ type Gauge struct {
 	overtaken int // the jobs that the pool has finished during the stall
 	lastJob   time.Duration
 
-	isOvertaken, wasOvertaken bool // during the present stall, and the last one that a job has ended
+	isOvertaken, wasOvertaken bool // during the present stall, and the last stall that a job has ended
 	isFrozen                  bool
 }
 
@@ -101,7 +101,7 @@ func (g *Gauge) Load() spool.Load { return g.load }
 func (g *Gauge) IsCurrent() bool { return !g.at.IsZero() }
 
 // Worker returns the fields of a Worker that follow from its loads. The worker is [Abandoned] after its consumer has been
-// stopped for failoverAfter. A worker without a load has room for one job.
+// stopped for failoverAfter. A worker without a load accepts one job.
 func (g *Gauge) Worker(now time.Time, failoverAfter time.Duration) Worker {
 	w := Worker{
 		Unread:    g.load.Unread,

@@ -38,7 +38,7 @@ type Recall struct {
 type Demand struct {
 	working    int           // the workers that finish jobs as usual
 	idleSlots  int           // the slots that have been free for minIdle
-	idleRoom   int           // the room of their workers
+	idleRoom   int           // the free capacity of their workers
 	isProven   bool          // one of those workers is known to have a consumer
 	stallAfter time.Duration // see isStalled
 }

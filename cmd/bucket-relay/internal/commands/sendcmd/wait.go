@@ -59,7 +59,7 @@ func isJob(ctx context.Context, sender *send.Sender, s *sendProgress, r send.Res
 	return isJob
 }
 
-// sendAndWait sends the files, waits until those that s.awaits selects are processed, and returns the command's result.
+// sendAndWait sends the files, waits until the files that s.awaits selects are processed, and returns the command's result.
 func sendAndWait(ctx context.Context, sender *send.Sender, s *sendProgress, timeout time.Duration) error {
 	err := sendFiles(ctx, sender, s)
 	if len(s.sent) == 0 {
