@@ -2,8 +2,8 @@
 // published once and never partially, and its receipt stays valid through kill -9 and power
 // cuts. An [Inbox] receives a file as a [spool.Staging] and returns a [spool.Receipt].
 //
-// The package does not depend on the network or on clusters. DESIGN.md follows one file through the
-// inbox, and explains each step.
+// The package does not depend on the network or on clusters. DESIGN.md explains why the steps
+// are in their order.
 //
 // # Files
 //

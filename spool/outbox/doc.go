@@ -50,7 +50,7 @@
 //
 // The package does not use the network and knows clusters only by name. All state that a restart
 // needs is on disk. Memory holds only the first files of each queue, and the ids of its retained files.
-// DESIGN.md follows one file through these directories, and says what a crash at each step leaves.
+// DESIGN.md explains why a queue is a directory, and what a crash leaves.
 //
 // # Terms
 //
