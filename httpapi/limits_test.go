@@ -19,23 +19,17 @@ func TestTheManualHasTheLimits(t *testing.T) {
 	}
 	l := listen.DefaultLimits()
 	for limit, value := range map[string]string{
-		"Connections from one address":                         fmt.Sprint(l.ConnsPerPeer),
-		"Connections to one listener":                          fmt.Sprint(l.Conns),
-		"Headers of a request":                                 fmt.Sprintf("%d KiB", l.MaxHeaderBytes>>10),
-		"Time for the headers":                                 l.ReadHeaderTimeout.String(),
-		"Time without a request":                               l.IdleTimeout.String(),
-		"Long-polling requests":                                fmt.Sprint(tables.MaxPolls),
-		"Body of an admin request":                             fmt.Sprintf("%d MiB", admin.MaxBodyBytes>>20),
-		"Entries in the JSON of a site's request":              fmt.Sprint(httpapi.MaxJSONEntries),
-		"Body of a registration, certificate request or login": fmt.Sprintf("%d KiB", admin.MaxSmallBodyBytes>>10),
-		"String or number in that JSON":                        fmt.Sprintf("%d KiB", httpapi.MaxJSONValueBytes>>10),
-		"List in a site's report":                              fmt.Sprintf("%d entries", httpapi.MaxReportList),
-		"Response of a site's admin API":                       fmt.Sprintf("%d MiB", httpapi.MaxResponseBytes>>20),
-		"Memory for the entries of that response":              fmt.Sprintf("%d MiB", httpapi.MaxSiteResponseMemory>>20),
-		"String or number in that response":                    fmt.Sprintf("%d MiB", httpapi.MaxResponseValueBytes>>20),
-		"Snapshot":                                             fmt.Sprintf("%d MiB", httpapi.MaxSnapshotBytes>>20),
-		"Dead letters in one response":                         fmt.Sprint(httpapi.MaxDeadPage),
-		"Pattern of `clusters set --key`":                      fmt.Sprintf("%d bytes", httpapi.MaxKeyPatternBytes),
+		"Connections from one address":    fmt.Sprint(l.ConnsPerPeer),
+		"Connections to one listener":     fmt.Sprint(l.Conns),
+		"Headers of a request":            fmt.Sprintf("%d KiB", l.MaxHeaderBytes>>10),
+		"Time for the headers":            l.ReadHeaderTimeout.String(),
+		"Time without a request":          l.IdleTimeout.String(),
+		"Long-polling requests":           fmt.Sprint(tables.MaxPolls),
+		"Body of an admin request":        fmt.Sprintf("%d MiB", admin.MaxBodyBytes>>20),
+		"Response of a site's admin API":  fmt.Sprintf("%d MiB", httpapi.MaxResponseBytes>>20),
+		"Snapshot":                        fmt.Sprintf("%d MiB", httpapi.MaxSnapshotBytes>>20),
+		"Dead letters in one response":    fmt.Sprint(httpapi.MaxDeadPage),
+		"Pattern of `clusters set --key`": fmt.Sprintf("%d bytes", httpapi.MaxKeyPatternBytes),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {
 			t.Errorf("the manual lacks %s", row)

@@ -12,7 +12,7 @@
 //   - A node of a static network reads it from a file.
 //
 // Members and clients register their collectors in the table. The node keeps its state in its data
-// directory (package datadir). deploy/manual/reference/on-disk.md lists the files.
+// directory (package datadir). The constants of that package name the files.
 //
 // This package only constructs, starts, reloads and closes the parts; DESIGN.md has their
 // order. It contains no file formats or rules of the replicated state. Each part supplies its own handlers

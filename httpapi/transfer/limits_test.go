@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/dial"
-	"github.com/bucket-relay/bucket-relay/spool"
 )
 
 func TestTheManualHasTheLimits(t *testing.T) {
@@ -21,10 +20,6 @@ func TestTheManualHasTheLimits(t *testing.T) {
 		"Files in a batch":             fmt.Sprint(maxBatchParts),
 		"File in a batch":              fmt.Sprintf("%d MiB", maxBatchPartBytes>>20),
 		"Headers of a file in a batch": fmt.Sprintf("%d KiB and %d lines", maxPartHeader>>10, maxPartLines),
-		"Files in a takeover query":    fmt.Sprint(spool.MaxCandidates),
-		"Body of a takeover query":     fmt.Sprintf("%d KiB", maxTakeoverBytes>>10),
-		"Response of an inbox":         fmt.Sprintf("%d KiB", maxResponseBytes>>10),
-		"Memory for an inbox's error":  fmt.Sprintf("%d KiB", maxProblemMemory>>10),
 		"Batch":                        fmt.Sprintf("%d GiB", maxBatchBytes>>30),
 	} {
 		if row := "| " + limit + " | " + value + " |"; !strings.Contains(string(page), row) {

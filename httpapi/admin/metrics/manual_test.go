@@ -196,10 +196,12 @@ func TestDashboard(t *testing.T) {
 
 var update = flag.Bool("update", false, "rewrite the table of metrics in the manual")
 
+// The table omits the descriptions, because /metrics prints them. The next release's
+// TestReleasedMetricsAndJSONFieldsAreKept reads the names, types and labels from it.
 func TestGeneratedMetricsTableIsCurrent(t *testing.T) {
 	var rows strings.Builder
 	for _, m := range metrics {
-		fmt.Fprintf(&rows, "| `%s` | %s | %s | %s |\n", m.name, kindNames[m.kind], strings.Join(m.labels, ", "), m.help)
+		fmt.Fprintf(&rows, "| `%s` | %s | %s |\n", m.name, kindNames[m.kind], strings.Join(m.labels, ", "))
 	}
-	wiretest.WantGenerated(t, manualPage, "| Name | Type | Labels | Meaning |\n|---|---|---|---|", rows.String(), *update)
+	wiretest.WantGenerated(t, manualPage, "| Name | Type | Labels |\n|---|---|---|", rows.String(), *update)
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // The files and subdirectories of a data directory. Package config names the file with a renewed token, and package
-// notify its own file. Add a new name here, and to the list in deploy/manual/reference/on-disk.md.
+// notify its own file. Add a new name here. A secret or a subdirectory also belongs in
+// deploy/manual/reference/on-disk.md.
 const (
 	IdentityFile = "node.json"   // the node's Identity
 	LockFile     = "lock"        // prevents a second node from using the directory

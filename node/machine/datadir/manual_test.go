@@ -53,16 +53,19 @@ func namesInManual(t *testing.T) (names []string) {
 	return names
 }
 
+// The manual lists the secrets and the subdirectories. The other files are internal.
 func TestManualListsTheDataDirectory(t *testing.T) {
-	want := slices.Concat(
-		namesInCode(t, "files.go", `^[A-Z].*(File|Dir)$`),
-		namesInCode(t, "../../config/token.go", `^RenewedTokenFile$`),
-		namesInCode(t, "../../status/notify/store.go", `^storeFile$`),
-	)
-	got := namesInManual(t)
-	slices.Sort(want)
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("deploy/manual/reference/on-disk.md lists\n%q\nand the code has\n%q", got, want)
+	renewedToken := namesInCode(t, "../../config/token.go", `^RenewedTokenFile$`)
+	known := slices.Concat(namesInCode(t, "files.go", `^[A-Z].*(File|Dir)$`), renewedToken)
+	listed := namesInManual(t)
+	for _, name := range listed {
+		if !slices.Contains(known, name) {
+			t.Errorf("deploy/manual/reference/on-disk.md lists %s, which the code lacks", name)
+		}
+	}
+	for _, name := range slices.Concat(namesInCode(t, "files.go", `TokenFile$|^ClientFile$|^[A-Z].*Dir$`), renewedToken) {
+		if !slices.Contains(listed, name) {
+			t.Errorf("deploy/manual/reference/on-disk.md lacks %s", name)
+		}
 	}
 }

@@ -178,6 +178,7 @@ const (
 var Unsettled = Reason{Code: "unsettled", Text: "not ready: it keeps changing, and an inbox that does not replace files gets it when the changes stop"}
 
 const (
+	// minInterval is the shortest result of Interval.
 	minInterval = 10 * time.Second
 	// MaxInterval is the longest result of Interval.
 	MaxInterval = 5 * time.Minute
