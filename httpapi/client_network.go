@@ -48,7 +48,7 @@ func (c *Client) Leave(ctx context.Context) error {
 const HeaderWarning = "Relay-Warning"
 
 // RemovalWarning is the HeaderWarning for the removal of a member.
-const RemovalWarning = "any unfinished files and dead letters in the node's inboxes may be lost, unless their senders retain them; " +
+const RemovalWarning = "any waiting files and dead letters in the node's inboxes may be lost, unless their senders retain them; " +
 	"if its disk survives, rescue them from each inbox and its .relay/each"
 
 // LeaveWith makes the node leave, and returns a warning for each inbox that keeps unfinished files or dead letters.

@@ -2302,6 +2302,7 @@ components:
         name: { type: string, description: 'of the subject' }
         node: { type: string, description: 'Set only with ?all, and names the node that has the problem. For a problem of the network, it names the member that reports it, unless that is the responding member.' }
         collector_name: { type: string, description: 'Names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.' }
+        host: { type: string, description: 'Set if the subject is a site that is a worker of the command work. It is that worker''s host.' }
         status: { $ref: '#/components/schemas/Condition' }
         reason: { type: string }
         remedy: { type: string, description: 'what an operator can do' }

@@ -50,6 +50,8 @@ type ListedProblem struct {
 	Node string `json:"node,omitempty"`
 	// CollectorName names the collector of a queue or inbox, such as "prices on shop-4". Name has its id.
 	CollectorName string `json:"collector_name,omitempty"`
+	// Host is set if the subject is a site that is a worker of the command work. It is that worker's host.
+	Host string `json:"host,omitempty"`
 
 	Status string          `json:"status" schema:"Condition"`
 	Reason string          `json:"reason"`
@@ -84,6 +86,9 @@ func (p ListedProblem) Summary() string {
 	switch p.Kind {
 	case SourceNode, SourceMember, SourceNetwork, SourceCluster, SourceFleet:
 		return node + p.Reason
+	}
+	if p.Host != "" {
+		return node + "worker " + p.Name + " on " + p.Host + ": " + p.Reason
 	}
 	return node + p.Kind + " " + cmp.Or(p.CollectorName, p.Name) + ": " + p.Reason
 }

@@ -348,6 +348,9 @@ func BacklogOf(spools []Spool, queues []Queue) (b Backlog) {
 		}
 		consider(lateS, "the queue "+q.Label()+" of the outbox "+q.Spool, q.Condition())
 	}
+	totals := TotalsOf(spools...)
+	b.Files = totals.Files
+	b.Retained = totals.Retained
 	for _, s := range spools {
 		b.Dead += s.Dead
 		if e := s.Each; e != nil {
@@ -357,8 +360,6 @@ func BacklogOf(spools []Spool, queues []Queue) (b Backlog) {
 		if s.Kind != KindOutbox {
 			continue
 		}
-		b.Files += s.Queued + s.InFlight
-		b.Retained = b.Retained.Plus(s.Retained)
 		for _, f := range s.Fetchers {
 			if c := f.Condition(); !c.OK() && !c.Since.IsZero() {
 				consider(time.Since(c.Since).Seconds(), "a source of the outbox "+s.Name, c)

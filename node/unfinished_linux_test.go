@@ -38,13 +38,13 @@ func TestWorkerWouldLoseOnlyFilesThatNoOtherNodeRetains(t *testing.T) {
 	simnet.Test(t, func(t *testing.T) {
 		site := newWorld(t, "hub").addSiteWithUnfinishedFile()
 		said, wouldLose := site.inboxes.LeftBehind()
-		if wouldLose || !strings.Contains(fmt.Sprint(said), "keeps 1 unfinished file; their senders have copies") {
+		if wouldLose || !strings.Contains(fmt.Sprint(said), "keeps 1 waiting file; their senders have copies") {
 			t.Errorf("a file of another node: %q, %t", said, wouldLose)
 		}
 		site.send(site, "own")
 		awaitFile(t, site.Node, filepath.Join(site.dir, "in", "shop.own"), "own")
 		said, wouldLose = site.inboxes.LeftBehind()
-		if !wouldLose || !strings.Contains(fmt.Sprint(said), "keeps 2 unfinished files, and other nodes have copies of only 1") {
+		if !wouldLose || !strings.Contains(fmt.Sprint(said), "keeps 2 waiting files, and other nodes have copies of only 1") {
 			t.Errorf("a file of the node itself: %q, %t", said, wouldLose)
 		}
 	})
@@ -74,7 +74,7 @@ func TestWorkerWithTheOnlyCopyLeavesOnlyByForce(t *testing.T) {
 			t.Fatalf("without force: %v", err)
 		}
 		said, err := c.LeaveWith(t.Context(), true)
-		if err != nil || !strings.Contains(fmt.Sprint(said), "keeps 1 unfinished file; to rescue") {
+		if err != nil || !strings.Contains(fmt.Sprint(said), "keeps 1 waiting file; to rescue") {
 			t.Errorf("with force: %q, %v", said, err)
 		}
 	})

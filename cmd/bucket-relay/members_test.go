@@ -76,7 +76,7 @@ func TestRemoveWarnsAboutTheQueuesOfTheNodesCollectors(t *testing.T) {
 	got.check(t, 0, "node n3 is removed")
 	got.checkStderr(t, "warning: this removes inbox sales on n3;")
 	got.checkStderr(t, "no later file is queued for these inboxes")
-	got.checkStderr(t, "unfinished files and dead letters in the node's inboxes may be lost")
+	got.checkStderr(t, "waiting files and dead letters in the node's inboxes may be lost")
 	got.checkStderr(t, "goes from 3 voters to 1, and then tolerates the loss of 0 voters")
 }
 

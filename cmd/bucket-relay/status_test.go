@@ -140,13 +140,16 @@ func TestEachRemedyIsPrintedOnce(t *testing.T) {
 func TestStatusOfAHubPointsToItsSites(t *testing.T) {
 	newFakeNode(t, map[string][]string{
 		"GET /v1/status":   {`{"ready":true,"status":"ok"}`},
-		"GET /v1/problems": {`{"problems":[{"severity":"critical","kind":"site","name":"a","reason":"disk full"}]}`},
+		"GET /v1/problems": {`{"problems":[{"severity":"critical","kind":"site","name":"a","reason":"disk full"},` +
+			`{"severity":"critical","kind":"site","name":"orders.n2-1","host":"n2","reason":"no program"}]}`},
 	}).runAt(t, "status").check(t, 0,
 		"ready    yes",
 		"status   ok",
 		"sites    1 site has a problem (see below); the status above does not cover sites",
+		"workers  1 worker has a problem (see below); the status above does not cover workers",
 		"up for   0s",
-		"critical site a: disk full")
+		"critical site a: disk full",
+		"critical worker orders.n2-1 on n2: no program")
 }
 
 func TestStatusExplainsEachWaitOnce(t *testing.T) {

@@ -15,16 +15,16 @@ import (
 // ClusterRow is one cluster. Its condition is the worst of its queues, its workers and its collectors'
 // reachability.
 type ClusterRow struct {
-	Name       string   `json:"name"`
-	Mode       fsm.Mode `json:"mode"` // empty if the cluster is not in the table
-	Key        string   `json:"key"`
-	Collectors int      `json:"collectors"`
-	Reachable  int      `json:"reachable"`
-	Files      int      `json:"files"`    // queued files, including those at sites
-	AtSites    int      `json:"at_sites"` // the part of Files that sites have reported
-	Pool       int      `json:"pool"`     // the part of Files that may go to any collector
-	OldestS    float64  `json:"oldest_s"`
-	Work       Workload `json:"work,omitzero"`
+	Name       string           `json:"name"`
+	Mode       fsm.Mode         `json:"mode"` // empty if the cluster is not in the table
+	Key        string           `json:"key"`
+	Collectors int              `json:"collectors"`
+	Reachable  int              `json:"reachable"`
+	Files      int              `json:"files"`    // queued files, including those at sites
+	AtSites    int              `json:"at_sites"` // the part of Files that sites have reported
+	Pool       int              `json:"pool"`     // the part of Files that may go to any collector
+	OldestS    float64          `json:"oldest_s"`
+	Work       httpapi.Workload `json:"work,omitzero"`
 	// NoWorker is set if the cluster is meant for workers of the command work, and has none. Collectors and Reachable omit
 	// the workers that have vanished.
 	NoWorker bool `json:"no_worker,omitempty"`
@@ -51,10 +51,10 @@ type QueueRow struct {
 	State fsm.State `json:"state"` // empty for a pool, and if the collector is not in the table
 	// Unreachable explains why the collector receives no files. It is empty if the collector is
 	// reachable or not in the table.
-	Unreachable string        `json:"unreachable,omitempty"`
-	In          []OutboxQueue `json:"in"`    // the queues that have files, or a problem with retained files
-	Nodes       []string      `json:"nodes"` // ids of the nodes that have this queue
-	Work        Workload      `json:"work,omitzero"`
+	Unreachable string           `json:"unreachable,omitempty"`
+	In          []OutboxQueue    `json:"in"`    // the queues that have files, or a problem with retained files
+	Nodes       []string         `json:"nodes"` // ids of the nodes that have this queue
+	Work        httpapi.Workload `json:"work,omitzero"`
 	// WorkerOf and Host are as in [httpapi.Site]. Workers is set if the row is the sum of the queues for such workers.
 	WorkerOf string       `json:"worker_of,omitempty"`
 	Host     string       `json:"host,omitempty"`
@@ -287,7 +287,7 @@ func newClusterRow(name string, c httpapi.Cluster, queues []QueueRow) ClusterRow
 	row := ClusterRow{Name: name, Mode: c.Mode, Key: c.Key, Collectors: len(c.Collectors), queues: queues}
 	for _, q := range queues {
 		row.OldestS = max(row.OldestS, q.OldestS)
-		row.Work = row.Work.plus(q.Work)
+		row.Work = row.Work.Plus(q.Work)
 		if q.Collector == "" {
 			row.Pool = q.Files
 		}

@@ -83,7 +83,7 @@ func appendDirectories(rows []DirectoryRow, node DirectoryRow, spools []httpapi.
 		row.ID += " " + sp.Name + " " + sp.Path
 		row.Name = sp.Name
 		row.Status = cmp.Or(node.Status, spool.Status(sp.Status), spool.StatusOK)
-		row.Files = sp.Queued + sp.InFlight
+		row.Files = httpapi.TotalsOf(sp).Files
 		row.SiteAccount = httpapi.SiteAccountOf(sp)
 		if sp.Account == nil || sp.Account.Jobs.ToGo == 0 {
 			row.JobsAt = ""

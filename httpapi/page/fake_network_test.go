@@ -94,7 +94,7 @@ func (n NodeReport) ownProblems(expectations []httpapi.Expectation) (all []httpa
 		}
 	}
 	for _, sp := range n.Spools {
-		if deadLetters(sp) > 0 {
+		if httpapi.TotalsOf(sp).Dead > 0 {
 			add(string(sp.Kind), sp.Name, spool.Stuck(spool.CodeDeadLetters, "it has dead letters", "review why the files failed, fix the cause, and then retry or remove them"))
 		}
 		for _, c := range ownConditions(sp) {

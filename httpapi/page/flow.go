@@ -27,19 +27,19 @@ type Flow struct {
 // Lane is one row of the diagram: a cluster, or a family of clusters, between its senders and its
 // inboxes. An outbox that sends to several clusters appears in each lane, so edges never cross.
 type Lane struct {
-	Name       string       `json:"name"` // empty for the lane of outboxes that have no cluster
-	Clusters   int          `json:"clusters"`
-	Mode       fsm.Mode     `json:"mode"`
-	Status     spool.Status `json:"status"`
-	Troubled   int          `json:"troubled"` // clusters whose status is not ok
-	Collectors int          `json:"collectors"`
-	Reachable  int          `json:"reachable"`
-	Pool       int          `json:"pool"` // files that wait for any collector
-	FilesPerS  float64      `json:"files_per_s"`
-	From       []End        `json:"from"`
-	To         []End        `json:"to"`
-	Work       Workload     `json:"work,omitzero"`
-	NoWorker   bool         `json:"no_worker,omitempty"` // as in [ClusterRow]
+	Name       string           `json:"name"` // empty for the lane of outboxes that have no cluster
+	Clusters   int              `json:"clusters"`
+	Mode       fsm.Mode         `json:"mode"`
+	Status     spool.Status     `json:"status"`
+	Troubled   int              `json:"troubled"` // clusters whose status is not ok
+	Collectors int              `json:"collectors"`
+	Reachable  int              `json:"reachable"`
+	Pool       int              `json:"pool"` // files that wait for any collector
+	FilesPerS  float64          `json:"files_per_s"`
+	From       []End            `json:"from"`
+	To         []End            `json:"to"`
+	Work       httpapi.Workload `json:"work,omitzero"`
+	NoWorker   bool             `json:"no_worker,omitempty"` // as in [ClusterRow]
 	// Next and Back name the clusters that get the workers' output. Those in Back close a loop.
 	Next string `json:"next,omitempty"`
 	Back string `json:"back,omitempty"`
@@ -72,8 +72,8 @@ type End struct {
 	// Sending is set while files are in flight. A large file counts in the rates only when it has arrived.
 	Sending bool `json:"sending,omitempty"`
 
-	Work   Workload `json:"work,omitzero"`
-	Source string   `json:"source,omitempty"` // names the clusters whose workers write to a sender
+	Work   httpapi.Workload `json:"work,omitzero"`
+	Source string           `json:"source,omitempty"` // names the clusters whose workers write to a sender
 	// Linked is set for an inbox whose worker has an output, and for a sender that gets the output of the lane above.
 	Linked bool `json:"linked,omitempty"`
 	// WorkerOf is as in [httpapi.Site]. A group has it if all members are workers of one invitation.
@@ -185,7 +185,7 @@ func mergeLanes(lanes []Lane) (merged []Lane) {
 			sum.Reachable += l.Reachable
 			sum.FilesPerS += l.FilesPerS
 			sum.Status = slices.MinFunc([]spool.Status{sum.Status, l.Status}, worseFirst)
-			sum.Work = sum.Work.plus(l.Work)
+			sum.Work = sum.Work.Plus(l.Work)
 			sum.members = append(sum.members, l.Name)
 			from = append(from, l.From...)
 			sum.To = append(sum.To, l.To...)
@@ -282,7 +282,7 @@ func mergeEnds(ends []End, name string) End {
 		sum.OldestS = max(sum.OldestS, e.OldestS)
 		sum.FilesPerS += e.FilesPerS
 		sum.BytesPerS += e.BytesPerS
-		sum.Work = sum.Work.plus(e.Work)
+		sum.Work = sum.Work.Plus(e.Work)
 		sum.stages = append(sum.stages, e.stages...)
 		sum.Dead += e.Dead
 		sum.Sending = sum.Sending || e.Sending

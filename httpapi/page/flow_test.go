@@ -226,7 +226,7 @@ func TestChainKeepsItsOrderWhileAWorkerIsDown(t *testing.T) {
 	s.nodes[1] = NodeReport{Name: "n2", NodeID: "id1", Error: "timeout"}
 	get(t, h, "/page/network.json", &after)
 	wantChain(t, after.Flow, "scan > read > archive")
-	if work := after.Flow.Lanes[0].Work; work != (Workload{}) {
+	if work := after.Flow.Lanes[0].Work; work != (httpapi.Workload{}) {
 		t.Errorf("outdated figures: %+v", work)
 	}
 }

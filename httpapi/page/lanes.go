@@ -97,7 +97,7 @@ func (p laneParts) addNode(n NodeReport) {
 			Node:     n.Name,
 			Count:    1,
 			Status:   spool.StatusOK,
-			Dead:     deadLetters(sp),
+			Dead:     httpapi.TotalsOf(sp).Dead,
 			Measured: n.Activity.StepS > 0,
 		}
 		if n.isDown() {

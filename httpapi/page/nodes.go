@@ -11,16 +11,13 @@ import (
 
 // NodeRow is one node.
 type NodeRow struct {
-	ID       string           `json:"id"`
-	Name     string           `json:"name"`
-	Version  string           `json:"version"`
-	Role     httpapi.Role     `json:"role"`
-	Files    int              `json:"files"` // queued files
-	OldestS  float64          `json:"oldest_s"`
-	Retained httpapi.Retained `json:"retained,omitzero"`
-	Work     Workload         `json:"work,omitzero"`
-	Disk     *httpapi.Disk    `json:"disk,omitempty"`
-	Warnings []string         `json:"warnings,omitempty"`
+	ID       string        `json:"id"`
+	Name     string        `json:"name"`
+	Version  string        `json:"version"`
+	Role     httpapi.Role  `json:"role"`
+	Disk     *httpapi.Disk `json:"disk,omitempty"`
+	Warnings []string      `json:"warnings,omitempty"`
+	httpapi.Totals
 	spool.Condition
 
 	spools []string        // names, for the filter
@@ -44,19 +41,15 @@ func (d DeadRow) matches(f filter) bool { return f.matches(d.Name, d.Spool, d.La
 
 // SpoolRow is an outbox or inbox of a node.
 type SpoolRow struct {
-	ID       string            `json:"id"`
-	Name     string            `json:"name"`
-	Label    string            `json:"label"` // the name for display
-	Kind     httpapi.Kind      `json:"kind"`
-	Path     string            `json:"path"`
-	Files    int               `json:"files"` // queued files; for an inbox, unread files
-	OldestS  float64           `json:"oldest_s"`
-	Dead     int               `json:"dead"`
-	Retained httpapi.Retained  `json:"retained,omitzero"`
-	Work     Workload          `json:"work,omitzero"`
-	Copy     *httpapi.Copy     `json:"copy,omitempty"`
-	Account  *httpapi.Account  `json:"account,omitempty"`
-	LeftOut  []httpapi.LeftOut `json:"left_out,omitempty"`
+	ID             string            `json:"id"`
+	Name           string            `json:"name"`
+	Label          string            `json:"label"` // the name for display
+	Kind           httpapi.Kind      `json:"kind"`
+	Path           string            `json:"path"`
+	httpapi.Totals                   // for an inbox, Files and OldestS describe the unread files
+	Copy           *httpapi.Copy     `json:"copy,omitempty"`
+	Account        *httpapi.Account  `json:"account,omitempty"`
+	LeftOut        []httpapi.LeftOut `json:"left_out,omitempty"`
 	// SavedBytes and PreviousVersionBytes are as in [httpapi.OutboxCounts].
 	SavedBytes           uint64 `json:"saved_bytes,omitempty"`
 	PreviousVersionBytes int64  `json:"previous_version_bytes,omitempty"`
@@ -80,7 +73,7 @@ func (s *survey) newNodeRows() []NodeRow {
 			Name:      n.Name,
 			Version:   n.Status.Version,
 			Role:      n.Status.Role,
-			Work:      workloadOf(n.Spools...),
+			Totals:    httpapi.TotalsOf(n.Spools...),
 			Disk:      n.Status.Disk,
 			Warnings:  n.Status.Warnings,
 			Condition: n.Status.Condition(),
@@ -98,11 +91,6 @@ func (s *survey) newNodeRows() []NodeRow {
 		for _, sp := range n.Spools {
 			row.spools = append(row.spools, sp.Name)
 			row.disks = append(row.disks, sp.Disk)
-			if sp.Kind == httpapi.KindOutbox {
-				row.Files += sp.Queued + sp.InFlight
-				row.OldestS = max(row.OldestS, sp.OldestS)
-				row.Retained = row.Retained.Plus(sp.Retained)
-			}
 		}
 		rows = append(rows, row)
 	}
@@ -116,7 +104,7 @@ func (s *survey) newDeadRows() []DeadRow {
 	var rows []DeadRow
 	for _, n := range s.nodes {
 		for _, sp := range n.Spools {
-			if files := deadLetters(sp); files > 0 {
+			if files := httpapi.TotalsOf(sp).Dead; files > 0 {
 				rows = append(rows, DeadRow{Node: n.id(), Name: n.Name, Spool: sp.Name, Label: s.names.ofSpool(sp, n.Name), Files: files})
 			}
 			if files := sp.Retained.Failed; files > 0 {
@@ -137,14 +125,6 @@ func (s *survey) newDeadRows() []DeadRow {
 	return rows
 }
 
-// deadLetters counts the dead letters of a spool, including those of `bucket-relay each`.
-func deadLetters(sp httpapi.Spool) int {
-	if sp.Each != nil {
-		return sp.Dead + sp.Each.Dead
-	}
-	return sp.Dead
-}
-
 func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 	var rows []SpoolRow
 	for _, sp := range n.Spools {
@@ -154,14 +134,10 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 			Label:     names.ofCollector(sp.Name),
 			Kind:      sp.Kind,
 			Path:      sp.Path,
-			Files:     sp.Queued + sp.InFlight,
-			OldestS:   sp.OldestS,
+			Totals:    httpapi.TotalsOf(sp),
 			Account:   sp.Account,
 			LeftOut:   sp.LeftOut,
-			Work:      workloadOf(sp),
 			Copy:      sp.Copy,
-			Retained:  sp.Retained,
-			Dead:      deadLetters(sp),
 			Queues:    []QueueRow{},
 			Condition: sp.Condition(),
 		}
@@ -177,8 +153,6 @@ func (n NodeReport) spoolRows(names collectorNames) []SpoolRow {
 			row.PreviousVersionBytes = sp.Outbox.PreviousVersionBytes
 		}
 		if sp.Inbox != nil {
-			row.Files = 0
-			row.OldestS = 0
 			row.LastFile = sp.Inbox.LastFile
 			if sp.Inbox.Published == 0 {
 				row.IdleSince = row.LastFile

@@ -25,11 +25,6 @@ type SiteRow struct {
 	Silent       bool                `json:"silent"`
 	Address      string              `json:"address,omitempty"`
 	Server       string              `json:"server,omitempty"`
-	Files        int                 `json:"files"`
-	OldestS      float64             `json:"oldest_s"`
-	Dead         int                 `json:"dead"`
-	Retained     httpapi.Retained    `json:"retained,omitzero"`
-	Work         Workload            `json:"work,omitzero"`
 	TokenExpires *time.Time          `json:"token_expires,omitempty"`
 	TokenSoon    bool                `json:"token_soon,omitempty"` // the token has expired, or will soon unless it is renewed
 	Collectors   []string            `json:"collectors,omitempty"`
@@ -52,6 +47,7 @@ type SiteRow struct {
 	WorkerOf string       `json:"worker_of,omitempty"`
 	Host     string       `json:"host,omitempty"`
 	Workers  WorkerCounts `json:"workers,omitempty"`
+	httpapi.Totals
 	spool.Condition
 
 	token     string   // id
@@ -119,10 +115,8 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 			Reported:     site.Reported,
 			Address:      site.Address,
 			Server:       site.Server,
-			Files:        site.Backlog,
-			Dead:         site.Dead,
+			Totals:       httpapi.TotalsOfSite(site, now),
 			Collectors:   site.Collectors,
-			Retained:     site.Retained,
 			TokenExpires: site.TokenExpires,
 			TokenSoon:    expiresSoon(site, now),
 			Verified:     site.Verified,
@@ -133,7 +127,6 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 			token:        site.Token,
 			sends:        site.Sends,
 			spools:       site.Spools,
-			Work:         workloadOf(site.Spools...),
 		}
 		row.setClusters(site, slices.Compact(collects[site.NodeID]))
 		row.Revoked = site.Revoked
@@ -143,9 +136,6 @@ func newSiteRows(sites []httpapi.Site, table httpapi.Clusters, now time.Time) []
 			row.lockedOut = "the site's token was revoked"
 		} else if site.TokenExpires != nil && now.After(*site.TokenExpires) {
 			row.lockedOut = "the site's token has expired"
-		}
-		if site.Oldest != nil {
-			row.OldestS = max(0, now.Sub(*site.Oldest).Seconds())
 		}
 		if hasVanished(site) {
 			row.markVanished()

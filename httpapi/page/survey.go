@@ -29,11 +29,8 @@ type NodeReport struct {
 	Name, NodeID string
 	Error        string // why the node did not respond; empty on success
 	NotQueryable bool   // the node cannot be queried, which is not a fault
-	Status       httpapi.Status
-	Spools       []httpapi.Spool
-	Queues       []httpapi.Queue
-	Activity     httpapi.Activity
-	Problems     []httpapi.ListedProblem
+	httpapi.Report
+	Activity httpapi.Activity
 }
 
 // Query returns a node's report without its activity and its list of problems.

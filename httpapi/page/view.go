@@ -26,22 +26,17 @@ type View struct {
 
 // Summary holds the totals of the network.
 type Summary struct {
-	Up       int     `json:"up"`
-	Nodes    int     `json:"nodes"` // without those that cannot be queried
-	Leader   string  `json:"leader"`
-	NoLeader bool    `json:"no_leader"`
-	Sites    int     `json:"sites"`
-	SitesOK  int     `json:"sites_ok"`
-	Vanished int     `json:"vanished,omitempty"` // the workers among SitesOK that have vanished
-	Clusters int     `json:"clusters"`
-	Files    int     `json:"files"`    // queued files, including those at sites
-	AtSites  int     `json:"at_sites"` // the part of Files that sites have reported
-	OldestS  float64 `json:"oldest_s"`
-	Dead     int     `json:"dead"`
-	// Retained counts the files that are delivered and not processed, including those at sites.
-	Retained httpapi.Retained `json:"retained,omitzero"`
-	// Work covers all workers, and Slowest is the stage that delays files most.
-	Work    Workload    `json:"work,omitzero"`
+	Up             int    `json:"up"`
+	Nodes          int    `json:"nodes"` // without those that cannot be queried
+	Leader         string `json:"leader"`
+	NoLeader       bool   `json:"no_leader"`
+	Sites          int    `json:"sites"`
+	SitesOK        int    `json:"sites_ok"`
+	Vanished       int    `json:"vanished,omitempty"` // the workers among SitesOK that have vanished
+	Clusters       int    `json:"clusters"`
+	httpapi.Totals        // of the nodes and the sites
+	AtSites        int    `json:"at_sites"` // the part of Files that sites have reported
+	// Slowest is the stage that delays files most.
 	Slowest *ClusterRow `json:"slowest,omitempty"`
 	// FilesPerS is the rate of deliveries to all clusters.
 	FilesPerS float64  `json:"files_per_s"`
@@ -83,9 +78,7 @@ func (s *survey) summary() Summary {
 		if n.Status != statusDown {
 			f.Up++
 		}
-		f.Files += n.Files
-		f.OldestS = max(f.OldestS, n.OldestS)
-		f.Retained = f.Retained.Plus(n.Retained)
+		f.Totals = f.Plus(n.Totals)
 	}
 	for _, site := range s.sites {
 		if !isTroubled(site.listedStatus()) {
@@ -94,19 +87,8 @@ func (s *survey) summary() Summary {
 		if site.Status == statusVanished {
 			f.Vanished++
 		}
-		f.Files += site.Files
-		f.OldestS = max(f.OldestS, site.OldestS)
-		f.Dead += site.Dead
+		f.Totals = f.Plus(site.Totals)
 		f.AtSites += site.Files
-		f.Retained = f.Retained.Plus(site.Retained)
-	}
-	for _, w := range s.workers {
-		f.Work = f.Work.plus(w.load)
-	}
-	for _, d := range s.deadRows {
-		if !d.AtWorkers { // the inboxes count those
-			f.Dead += d.Files
-		}
 	}
 	for _, lane := range s.lanes {
 		f.FilesPerS += lane.FilesPerS

@@ -90,11 +90,7 @@ func hasVanished(site httpapi.Site) bool {
 // count the worker's jobs.
 func (r *SiteRow) markVanished() {
 	r.Status = statusVanished
-	r.Files = 0
-	r.OldestS = 0
-	r.Dead = 0
-	r.Retained = httpapi.Retained{}
-	r.Work = Workload{}
+	r.Totals = httpapi.Totals{}
 }
 
 func (r SiteRow) foldKey() string {
@@ -130,11 +126,7 @@ func sumSites(workers []SiteRow) SiteRow {
 		if w.Version != "" && w.Version != sum.Version {
 			sum.Version = "mixed"
 		}
-		sum.Files += w.Files
-		sum.OldestS = max(sum.OldestS, w.OldestS)
-		sum.Dead += w.Dead
-		sum.Retained = sum.Retained.Plus(w.Retained)
-		sum.Work = sum.Work.plus(w.Work)
+		sum.Totals = sum.Plus(w.Totals)
 	}
 	sum.Status = sum.Workers.status()
 	return sum
@@ -185,7 +177,7 @@ func sumQueues(queues []QueueRow) QueueRow {
 		sum.Files += q.Files
 		sum.OldestS = max(sum.OldestS, q.OldestS)
 		sum.Retained = sum.Retained.Plus(q.Retained)
-		sum.Work = sum.Work.plus(q.Work)
+		sum.Work = sum.Work.Plus(q.Work)
 	}
 	sum.Status = string(sum.Workers.status())
 	return sum

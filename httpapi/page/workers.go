@@ -9,74 +9,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-// Workload is the sum of the unfinished files of some workers. The diagram, the banner and the lists all show it.
-type Workload struct {
-	Workers int `json:"workers"`
-	Files   int `json:"files"`
-	// Running and Waiting are the parts of Files whose states are known.
-	Running   int     `json:"running"`
-	Waiting   int     `json:"waiting"`
-	OldestS   float64 `json:"oldest_s"`
-	FilesPerS float64 `json:"files_per_s"` // finished files
-	// Delay is the worst state of the workers that have files. It is empty if all of them keep up.
-	Delay   httpapi.WorkState `json:"delay,omitempty"`
-	Delayed int               `json:"delayed,omitempty"` // workers in that state
-	Stopped int               `json:"stopped,omitempty"` // stopped workers, including those without files
-	// Partial is set if figures are missing, because a site omits them for a worker that keeps up, or is silent.
-	Partial bool `json:"partial,omitempty"`
-}
-
-// workloadOf adds up the inboxes that have a worker.
-func workloadOf(spools ...httpapi.Spool) (sum Workload) {
-	for _, sp := range spools {
-		if sp.Work == nil {
-			continue
-		}
-		one := Workload{Workers: 1, Files: sp.Work.Files, OldestS: sp.Work.OldestS, FilesPerS: sp.Work.FilesPerS}
-		if sp.Work.KnowsRunning() {
-			one.Running = sp.Work.Running
-			one.Waiting = sp.Work.Files - sp.Work.Running
-		}
-		if one.Files > 0 && sp.Work.State != httpapi.WorkOK {
-			one.Delay = sp.Work.State
-			one.Delayed = 1
-		}
-		if sp.Work.State == httpapi.WorkStopped {
-			one.Stopped = 1
-			one.FilesPerS = 0 // the average still includes the time before the stop
-		}
-		sum = sum.plus(one)
-	}
-	return sum
-}
-
-func (w Workload) plus(other Workload) Workload {
-	w.Workers += other.Workers
-	w.Files += other.Files
-	w.Running += other.Running
-	w.Waiting += other.Waiting
-	w.OldestS = max(w.OldestS, other.OldestS)
-	w.FilesPerS += other.FilesPerS
-	w.Stopped += other.Stopped
-	w.Partial = w.Partial || other.Partial
-	switch {
-	case other.Delay == w.Delay:
-		w.Delayed += other.Delayed
-	case other.rank() < w.rank():
-		w.Delay = other.Delay
-		w.Delayed = other.Delayed
-	}
-	return w
-}
-
-// rank returns the sort order of the delay, with the worst first. A state that this version does not know is the worst.
-func (w Workload) rank() int {
-	return slices.Index([]httpapi.WorkState{httpapi.WorkStopped, httpapi.WorkFailing, httpapi.WorkBehind, ""}, w.Delay)
-}
-
 // worker is the consumer of one inbox, on a member or a site.
 type worker struct {
-	load      Workload // zero while its member is down
+	load      httpapi.Workload // zero while its member is down
 	condition spool.Condition
 	outbox    string   // the outbox that `each` publishes in
 	next      []string // the clusters that this outbox sends to
@@ -85,8 +20,8 @@ type worker struct {
 // spoolID identifies an inbox or outbox by the id of its node and its own name.
 type spoolID struct{ node, name string }
 
-func (s *survey) newWorker(inbox httpapi.Spool, ofNode []httpapi.Spool) worker {
-	w := worker{load: workloadOf(inbox), outbox: inbox.Work.Outbox, next: clustersOf(inbox.Work.Outbox, ofNode)}
+func (s *survey) newWorker(inbox httpapi.Spool, load httpapi.Workload, ofNode []httpapi.Spool) worker {
+	w := worker{load: load, outbox: inbox.Work.Outbox, next: clustersOf(inbox.Work.Outbox, ofNode)}
 	if w.load.Delay == "" {
 		return w
 	}
@@ -107,7 +42,7 @@ func (s *survey) findWorkers() map[spoolID]worker {
 			if sp.Work == nil {
 				continue
 			}
-			w := s.newWorker(sp, seen.Spools)
+			w := s.newWorker(sp, httpapi.TotalsOf(sp).Work, seen.Spools)
 			if n.Error != "" {
 				w = worker{outbox: w.outbox, next: w.next}
 			}
@@ -119,11 +54,7 @@ func (s *survey) findWorkers() map[spoolID]worker {
 			if sp.Work == nil {
 				continue
 			}
-			w := s.newWorker(sp, site.spools)
-			w.load.Partial = sp.Work.Files == 0 && (sp.Work.State == httpapi.WorkOK || site.Silent)
-			if site.Silent {
-				w.load.FilesPerS = 0
-			}
+			w := s.newWorker(sp, httpapi.WorkloadAtSite(sp, site.Silent), site.spools)
 			if site.Status == statusVanished {
 				w = worker{outbox: w.outbox, next: w.next}
 			}
@@ -153,6 +84,6 @@ func (s *survey) slowestStage() *ClusterRow {
 		return nil
 	}
 	return new(slices.MinFunc(delayed, func(a, b ClusterRow) int {
-		return cmp.Or(cmp.Compare(a.Work.rank(), b.Work.rank()), cmp.Compare(b.Work.OldestS, a.Work.OldestS))
+		return cmp.Or(cmp.Compare(a.Work.Rank(), b.Work.Rank()), cmp.Compare(b.Work.OldestS, a.Work.OldestS))
 	}))
 }

@@ -20,7 +20,7 @@ func (in *Inboxes) LeftBehind() (sentences []string, wouldLose bool) {
 		left, err := unlessStalled(&r.monitor, func() (leftFiles, error) { return r.countLeft(in.cfg.NodeID) })
 		switch {
 		case err != nil:
-			sentences = append(sentences, fmt.Sprintf("%s may keep unfinished files, because it cannot be read: %q", name, err))
+			sentences = append(sentences, fmt.Sprintf("%s may keep waiting files, because it cannot be read: %q", name, err))
 			wouldLose = wouldLose || r.cfg.Worker
 		case left.total() > 0:
 			sentences = append(sentences, name+" keeps "+left.String())
@@ -80,7 +80,7 @@ func (l leftFiles) total() int { return l.unread + l.taken + l.dead }
 
 // String says how many files stay, and how to rescue them.
 func (l leftFiles) String() string {
-	text := countFiles(l.unread+l.taken, "unfinished file")
+	text := countFiles(l.unread+l.taken, "waiting file")
 	if l.dead > 0 {
 		text += " and " + countFiles(l.dead, "dead letter")
 	}

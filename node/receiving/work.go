@@ -162,7 +162,7 @@ func (s EachStatus) Backlog() (files int, since time.Time) {
 // workIssues returns the issue of a consumer that is stopped or behind. Each kind of failure has its own issue.
 func (s EachStatus) workIssues(subject health.Subject, path string) []health.Issue {
 	w := s.Work
-	files := countFiles(w.Files, "unfinished file")
+	files := countFiles(w.Files, "waiting file")
 	var issue health.Issue
 	switch {
 	case !w.bypassedSince.IsZero() && s.Waiting == 0: // its inbox may be empty
@@ -178,7 +178,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 		if s.isWorker {
 			remedy += "; a file that another worker has taken over then runs a second time"
 		}
-		issue = subject.Issue(causeLeftInJournal, spool.Stuck(spool.CodeEach, "files are waiting for `bucket-relay each`, which is not running ("+files+")", remedy))
+		issue = subject.Issue(causeLeftInJournal, spool.Stuck(spool.CodeEach, "files are waiting for `bucket-relay each`, which is not running ("+countFiles(w.Files, "file")+")", remedy))
 	case !w.IsUrgent:
 		return nil
 	case !s.stoppedSince.IsZero():
@@ -196,7 +196,7 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 			"start or repair the program that reads "+path))
 		issue.Since = slices.MaxFunc([]time.Time{s.pace.advanced, w.Oldest}, time.Time.Compare)
 	case w.State == httpapi.WorkBehind && connector.IsOverdue(w.oldestUnread):
-		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind, "the consumer is behind with "+files,
+		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind, "the consumer is behind with "+countFiles(w.Files, "waiting or running file"),
 			"if this persists, add a worker, or process more files at a time, as with --parallel of `bucket-relay each`"))
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, time.Since(w.oldestUnread))
 	default:

@@ -145,7 +145,7 @@ func (rs *Results) checkAll(ctx context.Context) time.Duration {
 		rs.lastErr = ""
 	} else if err.Error() != rs.lastErr {
 		rs.lastErr = err.Error()
-		rs.log.Warn("cannot check the results, so their jobs may stay unfinished", "err", err)
+		rs.log.Warn("cannot check the results, so their jobs may not end", "err", err)
 	}
 	return rs.scanTime
 }

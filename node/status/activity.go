@@ -106,13 +106,8 @@ func (r *Recorder) record(now time.Time, spools []httpapi.Spool, sitesQueued int
 		s.Sent += a.files
 		s.SentBytes += a.bytes
 	}
-	s.Queued = 0
+	s.Queued = httpapi.TotalsOf(spools...).Files
 	s.SitesQueued = sitesQueued
-	for _, sp := range spools {
-		if sp.Kind == httpapi.KindOutbox {
-			s.Queued += sp.Queued + sp.InFlight
-		}
-	}
 }
 
 // trafficLocked stores the counters and returns their increase since the last reading.

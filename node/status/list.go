@@ -75,6 +75,9 @@ func (r *Reporter) listed(s *Snapshot, issue health.Issue) httpapi.ListedProblem
 		Files:         issue.Files,
 		OldestS:       issue.Oldest.Seconds(),
 	}
+	if issue.Kind == health.KindSite {
+		p.Host = s.View.Names().Host(issue.Name)
+	}
 	p.SetCondition(s.View.Condition(r.sampler.withSince(issue).Condition))
 	return p
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/fsm"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/node/health"
+	"github.com/bucket-relay/bucket-relay/node/internal/display"
 	"github.com/bucket-relay/bucket-relay/node/network"
 	"github.com/bucket-relay/bucket-relay/node/receiving"
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -82,6 +83,19 @@ func TestCollectorHasItsNameBeforeItIsRegistered(t *testing.T) {
 	for id, want := range map[fsm.CollectorID]string{"work-38954a9f7e4c": "collector work on n1: waits", "chosen": "collector chosen: waits"} {
 		reg := network.Registration{ID: id, Cluster: "work", Condition: spool.Waiting("", "waits", "")}
 		if got := r.registrationIssue(reg, false).At(message.Place{}).Reason; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestProblemNamesAWorkerByItsHost(t *testing.T) {
+	t.Parallel()
+	sites := []httpapi.Site{{Name: "shop"}, {Name: "farm-1", WorkerOf: "farm", Host: "pc7"}}
+	viewer := display.Viewer{Names: func() httpapi.CollectorNames { return httpapi.CollectorNames{}.WithSystemsOf(sites) }}
+	r := NewReporter(Config{Inboxes: &receiving.Inboxes{}})
+	for name, want := range map[string]string{"shop": "site shop: full", "farm-1": "worker farm-1 on pc7: full"} {
+		issue := health.Subject{Kind: health.KindSite, Name: name}.Issue("cause", spool.Waiting("", "full", ""))
+		if got := r.listed(&Snapshot{View: viewer.View()}, issue).Summary(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -340,21 +340,19 @@ func hasAged(before, after int64, elapsed time.Duration) bool {
 // ReportOf returns the report of a node with the given status and spools.
 func ReportOf(st httpapi.Status, spools []httpapi.Spool) httpapi.SiteReport {
 	r := httpapi.SiteReport{Name: st.Name, Version: st.Version, Windows: message.ThisSystem.IsWindows(), SiteState: stateOf(st.Condition())}
+	totals := httpapi.TotalsOf(spools...)
+	r.Files = totals.Files
+	r.OldestS = int64(totals.OldestS)
+	r.Dead = totals.Dead
 	queued := map[string]int{}
 	failedAt := map[string]int{}
 	for _, s := range spools {
 		one := httpapi.SiteSpool{Name: s.Name, Kind: s.Kind, SiteState: stateOf(s.Condition()), Work: reportedWork(s.Work)}
 		one.Files = s.Queued + s.InFlight
 		one.OldestS = int64(s.OldestS)
-		one.Dead = s.Dead
-		if s.Each != nil {
-			one.Dead = s.Each.Dead
-		}
-		r.Dead += one.Dead
+		one.Dead = httpapi.TotalsOf(s).Dead
 		if s.Kind == httpapi.KindOutbox {
 			one.SiteAccount = httpapi.SiteAccountOf(s)
-			r.Files += one.Files
-			r.OldestS = max(r.OldestS, one.OldestS)
 		}
 		if slices.ContainsFunc(spools, func(in httpapi.Spool) bool { return in.Work != nil && in.Work.Outbox == s.Name }) {
 			one.Clusters = s.Clusters

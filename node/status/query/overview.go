@@ -27,6 +27,7 @@ type Network interface {
 
 // Reporter reports on this node.
 type Reporter interface {
+	Report() httpapi.Report
 	Status() httpapi.Status
 	Problems() httpapi.ProblemList
 	Spools() httpapi.Spools

@@ -39,22 +39,35 @@ func (f fleet) Sites() (sites []httpapi.Site) {
 	return sites
 }
 
-// The sites never respond, so only the shared timeout ends their queries.
-func TestStagesCountUnresponsiveSitesAsOfTheirReports(t *testing.T) {
-	t.Parallel()
+// hangingFleet returns the overview of 1,000 sites that never respond, and counts the sites that it asks.
+func hangingFleet(t testing.TB, asked *atomic.Int64) *Overview {
+	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
-	defer server.Close()
+	t.Cleanup(server.Close)
 	client, err := httpapi.NewClient(server.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close()
-	var asked atomic.Int64
+	t.Cleanup(client.Close)
 	f := fleet{sites: 1000}
-	o := New(Config{Name: "hub", Network: f, Reporter: f, SiteClient: func(string) (*httpapi.Client, error) {
+	return New(Config{Name: "hub", Network: f, Reporter: f, SiteClient: func(string) (*httpapi.Client, error) {
 		asked.Add(1)
 		return client, nil
 	}})
+}
+
+func BenchmarkStagesOfHangingSites(b *testing.B) {
+	o := hangingFleet(b, new(atomic.Int64))
+	for b.Loop() {
+		o.stages(b.Context(), httpapi.DefaultJobsTimeout, true)
+	}
+}
+
+// Only the shared timeout ends the queries.
+func TestStagesCountUnresponsiveSitesAsOfTheirReports(t *testing.T) {
+	t.Parallel()
+	var asked atomic.Int64
+	o := hangingFleet(t, &asked)
 
 	list := o.stages(t.Context(), 10*time.Millisecond, true)
 	if got := list.Stages[0].Waiting; got != 2000 || asked.Load() != maxAskedSites {

@@ -13,15 +13,7 @@ import (
 // Survey implements page.Network. A site reports only itself: its link may be metered, and its token may lack the
 // scope read.
 func (o *Overview) Survey(ctx context.Context) []page.NodeReport {
-	all := []page.NodeReport{{
-		Name:     o.cfg.Name,
-		NodeID:   o.cfg.NodeID,
-		Status:   o.cfg.Reporter.Status(),
-		Spools:   o.cfg.Reporter.Spools().Spools,
-		Queues:   o.cfg.Reporter.Queues().Queues,
-		Activity: o.cfg.Activity(),
-		Problems: o.cfg.Reporter.Problems().Problems,
-	}}
+	all := []page.NodeReport{{Name: o.cfg.Name, NodeID: o.cfg.NodeID, Report: o.cfg.Reporter.Report(), Activity: o.cfg.Activity()}}
 	if o.cfg.IsClient {
 		return all
 	}

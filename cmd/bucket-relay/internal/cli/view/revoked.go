@@ -16,7 +16,7 @@ import (
 // PrintFateOfFiles says what happens to the files for and from a revoked device.
 func PrintFateOfFiles(c *cli.Call, w io.Writer, s httpapi.RevokedSite, waiting WaitingFiles) {
 	if s.IsForWorkers {
-		fmt.Fprintln(w, "  its workers end at once, and their unfinished jobs return to the pool")
+		fmt.Fprintln(w, "  its workers end at once, and their waiting and running jobs return to the pool")
 		return
 	}
 	for _, inbox := range s.Inboxes {

@@ -77,7 +77,7 @@ func journalNotes(inbox string) []string {
 	if counts.Waiting+counts.Dead == 0 {
 		return nil
 	}
-	files := console.Count(counts.Waiting+counts.Dead, "unfinished file", "unfinished files")
+	files := console.Count(counts.Waiting+counts.Dead, "waiting or failed file", "waiting or failed files")
 	return []string{fmt.Sprintf("%s/.relay/each keeps %s; see %s", inbox, files, cli.Suggest("spools"))}
 }
 

@@ -181,7 +181,8 @@ func (r statusReport) printNode(out lines) {
 	out.add("status", view.ConditionText(condition))
 	out.add("remedy", r.Remedy)
 	out.remedies.Refer(r.worstProblem())
-	out.add("sites", r.sitesWithProblems())
+	out.add("sites", r.othersWithProblems("site", func(p httpapi.ListedProblem) bool { return p.Host == "" }))
+	out.add("workers", r.othersWithProblems("worker", func(p httpapi.ListedProblem) bool { return p.Host != "" }))
 	out.add("role", roleText(r.Role))
 	out.add("leader", r.Leader)
 	out.add("node id", r.NodeID)
@@ -254,18 +255,19 @@ func (r statusReport) worstProblem() httpapi.ListedProblem {
 	return httpapi.ListedProblem{Remedy: r.Remedy}
 }
 
-// sitesWithProblems returns the line "sites", or "". Scripts compare the whole line "status", so that line cannot have the note.
-func (r statusReport) sitesWithProblems() string {
+// othersWithProblems returns the line "sites" or "workers", or "". Scripts compare the whole line "status", so that line
+// cannot have the note.
+func (r statusReport) othersWithProblems(noun string, counts func(httpapi.ListedProblem) bool) string {
 	names := map[string]bool{}
 	for _, p := range r.Problems {
-		if p.Kind == httpapi.SourceSite {
+		if p.Kind == httpapi.SourceSite && counts(p) {
 			names[p.Name] = true
 		}
 	}
 	if len(names) == 0 {
 		return ""
 	}
-	return console.Count(len(names), "site has a problem", "sites have problems") + " (see below); the status above does not cover sites"
+	return console.Count(len(names), noun+" has a problem", noun+"s have problems") + " (see below); the status above does not cover " + noun + "s"
 }
 
 func (r statusReport) otherProblems() []httpapi.ListedProblem {
