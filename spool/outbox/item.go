@@ -216,9 +216,17 @@ func (f *File) Unchanged() error {
 	return f.item.checkUnchanged(st)
 }
 
-// Sealed reports whether a digest was recorded for the file while it waited or at its receipt. The caller
-// must then hash the file and call Verify before it sends the file.
+// Sealed reports whether a digest was recorded for the file, for example while it waited or at its receipt. The caller
+// must then hash the file and call Verify before it sends the file, unless the collector compares the file with Seal.
 func (f *File) Sealed() bool { return f.recorded != nil }
+
+// Seal returns the recorded digest of a file that has no receipt. It returns nil if there is none.
+func (f *File) Seal() *spool.Digest {
+	if r := f.recorded; r != nil && !r.isReceipt && r.sum != (spool.Digest{}) {
+		return new(r.sum)
+	}
+	return nil
+}
 
 // Verify compares the SHA-256 of the content that was read with the recorded digest. It returns nil if they
 // match or the file is not sealed. Otherwise it returns ErrDiffers for a file with a receipt, or a *CorruptError.

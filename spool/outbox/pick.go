@@ -95,7 +95,7 @@ type Staged struct {
 	Entry string // its name in the directory that holds it
 	Name  string // the name under which it is sent
 	To    []intake.Recipient
-	// Digest, if not nil, covers the bytes that were written to the file. It becomes the Note of the file's items.
+	// Digest, if not nil, covers the bytes that were written to the file. The outbox seals the file with it.
 	Digest *spool.Digest
 }
 
@@ -116,19 +116,46 @@ func (o *Outbox) Enqueue(from disk.Dir, files []Staged) error {
 	if len(files) == 0 {
 		return nil
 	}
-	// Without the sync, a power cut could keep a queued file's old name too.
-	c := &claimBatch{alloc: o.ids.begin(), state: batchRequeued, onQueued: func([]*claim) error { return from.Sync() }}
+	digests := map[*claim]spool.Digest{}
+	onQueued := func(queued []*claim) error {
+		o.sealStaged(queued, digests)
+		return from.Sync() // otherwise a power cut could keep a queued file's old name too
+	}
+	c := &claimBatch{alloc: o.ids.begin(), state: batchRequeued, onQueued: onQueued}
 	for _, f := range files {
 		if len(f.To) == 0 {
 			continue
 		}
 		one := &claim{File: &intake.File{Name: f.Name, To: f.To}, id: o.ids.next(false), from: from, fromName: f.Entry}
 		if f.Digest != nil {
-			one.sourceItem.Note = *f.Digest
+			digests[one] = *f.Digest
 		}
 		c.files = append(c.files, one)
 	}
 	return o.claims.enqueueSuccessors(c, func(one *claim) positionRecord { return positionRecord{first: keyOf(one.id.Epoch, one.id.Seq)} })
+}
+
+// sealStaged records the digests of staged files. After a failure, a file is hashed and sealed like any other.
+func (o *Outbox) sealStaged(queued []*claim, digests map[*claim]spool.Digest) {
+	records := map[digestID]digestRecord{}
+	for _, f := range queued {
+		sum, isKnown := digests[f]
+		if !isKnown {
+			continue
+		}
+		for _, it := range f.items {
+			d, name := it.queue.locate(it)
+			if st, err := d.Stat(name); err == nil {
+				records[it.digestID()] = digestRecord{sum: sum, mtime: st.MTime.UnixNano()}
+			}
+		}
+	}
+	if len(records) == 0 {
+		return
+	}
+	if err := o.digests.put(records); err != nil {
+		o.log.Debug("cannot record the digests of copies", "err", err)
+	}
 }
 
 // BeginFlush notifies the outbox that its node stops after the given time. See [intake.Finder.BeginFlush].

@@ -80,11 +80,11 @@ func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode has
 	}
 	o.Body = src
 	release = func() { _ = src.Close() }
-	if mode == hashStreamed && !src.Sealed() { // a sealed file is verified before it is sent
-		if copied, isKnown := f.item.Note.(spool.Digest); isKnown { // the collector compares it
-			o.Digest = &copied
-			return o, release, src.Unchanged()
-		}
+	if seal := src.Seal(); seal != nil && mode == hashStreamed { // the collector compares it, and a retry verifies the file
+		o.Digest = seal
+		return o, release, src.Unchanged()
+	}
+	if mode == hashStreamed && !src.Sealed() {
 		hasher := src.NewHasher()
 		o.Body = hasher
 		o.LateDigest = hasher.Sum

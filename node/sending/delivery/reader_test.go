@@ -137,6 +137,12 @@ func TestStagedFileIsOfferedWithTheDigestOfItsOriginal(t *testing.T) {
 	if o.LateDigest != nil || o.Digest == nil || *o.Digest != original {
 		t.Errorf("the offer has the digest %v, or hashes the copy again", o.Digest)
 	}
+	// The copy differs from that digest, so the collector rejects it. The retry must not take the copy's own digest.
+	_, release, err = newReader().open(t.Context(), files, newFile(items[0], time.Now()), hashFirst)
+	defer release()
+	if !errors.Is(err, outbox.ErrCorrupt) {
+		t.Errorf("the retry of a damaged copy has the error %v", err)
+	}
 }
 
 func TestBuffersHaveTheRequestedSizeAndKeepTheirClass(t *testing.T) {
@@ -218,7 +224,7 @@ func TestSealContinuesTheHashOfALongTransfer(t *testing.T) {
 						t.Errorf("the transfer ends with the digest %v, %v", sum, err)
 					}
 				}
-				_, releaseNext, err := r.open(t.Context(), files, newFile(item, time.Now()), mode)
+				_, releaseNext, err := r.open(t.Context(), files, newFile(item, time.Now()), hashFirst) // as every retry
 				defer releaseNext()
 				if !errors.Is(err, outbox.ErrCorrupt) {
 					t.Errorf("the next attempt gets %v, want ErrCorrupt", err)
