@@ -196,7 +196,8 @@ func (s EachStatus) workIssues(subject health.Subject, path string) []health.Iss
 			"start or repair the program that reads "+path))
 		issue.Since = slices.MaxFunc([]time.Time{s.pace.advanced, w.Oldest}, time.Time.Compare)
 	case w.State == httpapi.WorkBehind && connector.IsOverdue(w.oldestUnread):
-		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind, "the consumer is behind with "+countFiles(w.Files, "waiting or running file"),
+		issue = subject.Issue("worker-behind", spool.Waiting(spool.CodeWorkerBehind,
+			"the consumer is behind with "+countFiles(w.Files, "waiting or running file"),
 			"if this persists, add a worker, or process more files at a time, as with --parallel of `bucket-relay each`"))
 		issue.IsMinor = !WarnsOfWorker(issue.Code, issue.Since, time.Since(w.oldestUnread))
 	default:

@@ -27,7 +27,7 @@
 // sends all current files to an inbox that replaces files and lacks them.
 //
 // To read the code, start at Copier.step, which is one turn of the copier's loop; parts.go connects the types that it calls.
-// DESIGN.md follows one file with examples, and explains the exceptions.
+// DESIGN.md explains the decisions.
 //
 // # Terms
 //

@@ -118,7 +118,7 @@ func TestIdleOutboxesCostNothing(t *testing.T) {
 }
 
 // An idle network also has ten raft heartbeats and five gossip probes per second. The limits are
-// about 1.4 times the measured wake-ups (see node/DESIGN.md). A wake-up costs up to twice as much
+// about 1.4 times the measured wake-ups. A wake-up costs up to twice as much
 // on a virtual machine, so the CPU limits are loose and catch only bugs.
 func TestIdleNetworkCostsLittle(t *testing.T) {
 	tier.Measured(t)
