@@ -60,14 +60,6 @@ func TestNodeSeesAFailedCommandAcrossARestart(t *testing.T) {
 	w.awaitCounts("the retry after a restart", func(c Counts) bool { return c.Retries.Files == 1 && c.Retries.IsCommand })
 }
 
-func TestRestartKeepsTheAgeOfARetriedFile(t *testing.T) {
-	r := &runner{cfg: Config{Tries: 5, seams: seams{backoff: func(n int) time.Duration { return time.Duration(n) * time.Hour }}}}
-	due := time.Now().Add(time.Minute).Truncate(time.Second)
-	if got, want := r.firstFailure(backoffDir{due: due.Unix(), waits: 3}), due.Add(-6*time.Hour); !got.Equal(want) {
-		t.Errorf("got %s, want %s", got, want)
-	}
-}
-
 // scriptedDestination is a destination whose uploads call deliver.
 type scriptedDestination struct {
 	remote.Destination

@@ -399,7 +399,7 @@ func (r *runner) retryUntilDone(do func() error) bool {
 		if r.ctx.Err() != nil {
 			return false
 		}
-		await.Sleep(r.ctx, r.nextPause(&pauses))
+		await.Sleep(r.ctx, r.cfg.seams.nextPause(&pauses))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -359,4 +360,22 @@ func (s *slots) release(in *input) {
 	if at := slices.Index(s.owners, in); at >= 0 {
 		s.owners[at] = nil
 	}
+}
+
+// commandFailure describes a failed command without its output. It returns nil after a success.
+func (r *runner) commandFailure(end commandResult, log *command.Log) *remote.Failure {
+	if end.err == nil {
+		return nil
+	}
+	if r.hasHitSandbox(log) {
+		return &remote.Failure{Reason: end.err.Error(), Remedy: sandboxRemedy}
+	}
+	return &remote.Failure{Reason: end.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
+}
+
+const sandboxRemedy = "to let the service write there, repeat its `--start` command with `--allow DIRECTORY`"
+
+// hasHitSandbox reports whether the command of a service has printed the error that the service's sandbox causes.
+func (r *runner) hasHitSandbox(log *command.Log) bool {
+	return r.cfg.Service != Service{} && strings.Contains(strings.ToLower(log.Text()), "read-only file system")
 }

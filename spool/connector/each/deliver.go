@@ -129,7 +129,7 @@ func (r *runner) deliverWithQuickTries(ctx context.Context, f *remote.File) (as 
 		if cause != remote.Busy {
 			r.status.set(&blocker, connector.BlockerOf(err))
 		}
-		await.Sleep(ctx, r.nextPause(&pauses))
+		await.Sleep(ctx, r.cfg.seams.nextPause(&pauses))
 	}
 }
 
@@ -205,6 +205,13 @@ const (
 	checkFailed                    // a check or a login has failed, after an earlier check had succeeded
 )
 
+// fail records a failed check or login.
+func (c *checkState) fail() {
+	if *c != neverChecked {
+		*c = checkFailed
+	}
+}
+
 // checkDestination checks the destination while no attempt runs. The first successful check also
 // removes the records whose files no longer exist.
 func (r *runner) checkDestination(first bool) Result {
@@ -230,18 +237,15 @@ func (r *runner) recordCheck(res Result) {
 	switch {
 	case r.ctx.Err() != nil:
 	case res.isRejectedLogin():
-		r.beginLoginWait(res)
+		r.recordRejectedLogin(res)
 	case res.blockErr != nil:
-		if r.check != neverChecked {
-			r.check = checkFailed
-		}
-		r.pauseAll(res.blockErr, res.blocker)
+		r.check.fail()
+		r.pause.begin(res.blockErr, res.blocker)
 	case r.check == checkNeeded:
 		r.check = checked
 	default:
 		r.check = checked
-		r.isPaused = false
-		r.status.set(&r.blocker, connector.Blocker{})
+		r.pause.end()
 	}
 }
 
@@ -254,35 +258,21 @@ func (res Result) isRejectedLogin() bool {
 	return res.failure != nil && res.failure.CredentialsChanged != nil
 }
 
-// beginLoginWait pauses all files after a rejected login.
-func (r *runner) beginLoginWait(res Result) {
-	r.login = connector.NewLoginWait(res.failure, r.cfg.seams.scaled(connector.LoginPause))
-	f := r.login.Failure
-	r.status.set(&r.blocker, connector.BlockerOf(f))
-	if r.lastCause != f.Error() || !r.isPaused {
-		r.lastCause = f.Error()
-		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt", f))
-	}
-	r.isPaused = true
-	r.pauses.Reset()
-	if r.check != neverChecked {
-		r.check = checkFailed
-	}
+func (r *runner) recordRejectedLogin(res Result) {
+	r.pause.beginLoginWait(res.failure)
+	r.check.fail()
 }
 
-// waitsForLogin reports whether the wait after a rejected login continues. If so, it arranges for loop
-// to wake and ask again.
-func (r *runner) waitsForLogin() bool {
-	if r.login == nil {
-		return false
+// suspectServer acts on a rejection for which either the file or the server may be at fault.
+func (r *runner) suspectServer(s suspicion, f *remote.Failure) {
+	switch s {
+	case rejectedOnce:
+	case rejectedAgain:
+		r.pause.showBlocker(connector.BlockerOf(f))
+	case rejectsAll:
+		r.pause.begin(fmt.Errorf("the server has rejected %d files in a row: %w", outageFiles, f), connector.BlockerOf(f))
+		r.check = checkNeeded
 	}
-	if !r.login.IsOver() {
-		r.resume = time.After(r.cfg.seams.second)
-		return true
-	}
-	r.login = nil
-	r.pausedUntil = time.Now()
-	return false
 }
 
 // sentRecords stores the Progress of deliveries and locks their fingerprints. It is safe for concurrent use.

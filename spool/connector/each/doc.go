@@ -35,7 +35,8 @@
 // command.go runs the attempt's command and keeps parallel commands apart. The package command starts and kills the
 // processes, and workdir.go and scratch.go manage their directories. options.go follows the inbox's options.
 // checksum.go detects a command that changes its input, and shortage.go
-// decides whether an attempt has filled a disk.
+// decides whether an attempt has filled a disk. pause.go holds back all files after a failure that affects them all.
+// status.go, tally.go and retrystatus.go report to the node.
 //
 // output.go publishes an output and defines a stream, and results.go defines a directory of results. statement.go describes
 // the run to the results' inbox. outputlog.go records results for a trace, and unsent.go reports results that an outbox
@@ -48,9 +49,9 @@
 // crash. With [Config.Ordered], ordered.go finds the files, sequence.go decides which may run, and blocked.go reports the
 // ones that wait.
 //
-// A [remote.Destination] takes the place of the command. deliver.go calls it and waits after a rejected login, and
-// sentlog.go stores its progress. failed.go decides whether a rejection is due to the file or the server. The packages
-// remote/s3 and remote/sftp implement it.
+// A [remote.Destination] takes the place of the command. deliver.go calls it, and sentlog.go stores its progress.
+// failedfiles.go decides whether a rejection is due to the file or the server. The packages remote/s3 and remote/sftp
+// implement it.
 //
 // [States] returns the state of a tracked file to a node, and states.go also says why a file is pending. notes.go stores
 // the states, done.go records the successes, and reconcile.go repairs the notes.

@@ -26,11 +26,7 @@ func (r *runner) startAttempts() {
 		if r.cfg.Cache != nil && r.cfg.Cache.IsReserved() {
 			return
 		}
-		if r.waitsForLogin() {
-			return
-		}
-		if r.isPaused && time.Now().Before(r.pausedUntil) {
-			r.resume = time.After(time.Until(r.pausedUntil))
+		if r.pause.mustWait() {
 			return
 		}
 		if r.check != checked {
@@ -42,7 +38,7 @@ func (r *runner) startAttempts() {
 		in, err := r.next()
 		if err != nil {
 			if r.ctx.Err() == nil {
-				r.pauseAll(err, connector.BlockerOf(err))
+				r.pause.begin(err, connector.BlockerOf(err))
 			}
 			continue
 		}
@@ -64,7 +60,7 @@ func (r *runner) startAttempts() {
 // a file in use, leaves its slot to another attempt.
 func (r *runner) maxRunning() int {
 	slots := r.cfg.Parallel + min(int(r.settling.Load()), r.cfg.Parallel)
-	if r.isPaused || r.check != checked {
+	if r.pause.isActive || r.check != checked {
 		slots = 1 // a single attempt tests whether the cause is gone
 	}
 	return slots + min(int(r.waitingInUse.Load()), maxInUseAttempts)
@@ -72,9 +68,7 @@ func (r *runner) maxRunning() int {
 
 // tidyWhileIdle brings the reports and the notes up to date. No attempt may be running.
 func (r *runner) tidyWhileIdle() {
-	if time.Since(r.pausedUntil) > r.cfg.seams.scaled(staleBlockerAge) {
-		r.status.set(&r.blocker, connector.Blocker{})
-	}
+	r.pause.clearStaleBlocker()
 	if r.store.later.firstDue().IsZero() { // no file waits for a retry; an operator may have moved them away
 		r.tally.forgetInputs()
 		if changed := r.failed.forgetAll(); changed {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,9 +25,6 @@ const (
 	// checkInterval is the interval at which the runner verifies the inbox path and scans for files
 	// that the file system watcher did not report.
 	checkInterval = 5 * time.Second
-	// staleBlockerAge is how long after a pause a runner without work keeps reporting its Blocker. If the
-	// cause persisted, the retry of a file would have failed by then.
-	staleBlockerAge = 2 * time.Minute
 	// maxFoundFiles is the number of ready files that the finder returns at a time.
 	maxFoundFiles = 1024
 )
@@ -57,22 +53,15 @@ type runner struct {
 	moved        chan struct{} // capacity 1; signals that the inbox may have been replaced
 	results      chan Result
 	running      int
-	settling     atomic.Int64         // the running attempts whose upload has succeeded
-	waitingInUse atomic.Int64         // the running attempts that wait for a file in use
-	lastWasRetry bool                 // the last file was a retry
-	isPaused     bool                 // all files are blocked
-	pauses       retry.Backoff        // the lengths of their pauses
-	pausedUntil  time.Time            // when the current pause ends
-	resume       <-chan time.Time     // wakes loop during a pause; the finder's timer would fire constantly for a file that is due
-	lastCause    string               // the last cause that was reported
-	blocker      connector.Blocker    // the cause of the pause, as the node sees it
-	awaitsRoom   bool                 // the pause has begun with a shortage of space
-	reported     map[string]bool      // the topics of reportOnce
-	check        checkState           // of cfg.To
-	login        *connector.LoginWait // set during the wait after a rejected login
-	reconcileAt  time.Time            // when the notes are next compared with the files
-	isTracking   bool                 // an input has had a tracking id, so files may be withdrawn
-	notesSeen    disk.Stat            // notes/ at the last search for withdrawn files
+	settling     atomic.Int64    // the running attempts whose upload has succeeded
+	waitingInUse atomic.Int64    // the running attempts that wait for a file in use
+	lastWasRetry bool            // the last file was a retry
+	reported     map[string]bool // the topics of reportOnce
+	check        checkState      // of cfg.To
+	reconcileAt  time.Time       // when the notes are next compared with the files
+	isTracking   bool            // an input has had a tracking id, so files may be withdrawn
+	notesSeen    disk.Stat       // notes/ at the last search for withdrawn files
+	pause        pause
 	refills      refills
 	tally        *tallyWriter
 
@@ -175,6 +164,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	r.status = &status{dir: s.each.Path(), reportError: r.reportError}
 	r.status.hasAllNotes, _ = hasAllNotes(s.each) // after an error, recovery checks all files
 	r.status.reset()
+	r.pause = pause{status: r.status, seams: cfg.seams, lacksRoom: r.lacksRoom, reportError: r.reportError}
 	r.chain = &chain{store: s, seams: cfg.seams, reportError: r.reportError, added: make(chan struct{}, 1)}
 	r.unsent = &unsentWatch{journal: s.each, outbox: cfg.Out, seams: cfg.seams, reportError: r.reportError}
 	r.attempts = newAttemptReporter(s.each, r.reportError)
@@ -191,15 +181,7 @@ func open(ctx, kill context.Context, cfg Config, procs *command.Processes) (_ *r
 	if err := r.loadJournal(); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
-	r.tally = newTallyWriter(s.each, cfg.Out, r.failed)
-	r.tally.tally.RecordsDone = recordsDone
-	r.tally.tally.Slots = cfg.Parallel
-	if len(cfg.Command) > 0 {
-		r.tally.tally.Program = connector.Truncate(filepath.Base(cfg.Command[0]), maxProgramBytes)
-	}
-	r.tally.tally.SendsErrors = cfg.SendErrors
-	r.tally.tally.MayDrop = cfg.Empty == EmptyDrop
-	r.tally.tally.KeepsVersions = cfg.keepsVersions()
+	r.tally = newTallyWriter(s.each, cfg, recordsDone, r.failed)
 	r.writeTally()
 	r.tracker, err = connector.Track(s.each)
 	if err != nil {
@@ -269,7 +251,7 @@ func (r *runner) reopen(cfg Config, why error) *runner {
 			why = err
 		}
 		r.reportError(why)
-		await.Sleep(r.ctx, r.nextPause(&pauses))
+		await.Sleep(r.ctx, r.cfg.seams.nextPause(&pauses))
 	}
 	return nil
 }
@@ -308,7 +290,7 @@ func (r *runner) loop() error {
 		case res := <-r.results:
 			r.record(res)
 		case <-r.finder.Wake():
-		case <-r.resume:
+		case <-r.pause.resume:
 		case <-r.moved:
 			if err := r.checkInbox(); err != nil {
 				return err
@@ -317,7 +299,7 @@ func (r *runner) loop() error {
 			if err := r.checkInbox(); err != nil {
 				return err
 			}
-			r.checkRoom()
+			r.pause.checkRoom()
 			r.forgetWithdrawn()
 			r.writeTally()
 		}
@@ -366,14 +348,25 @@ func (r *runner) record(res Result) {
 	if res.isSystemEntry {
 		r.reportOnce(fmt.Sprintf("the output %q may stay in %s: %s; %s", res.PublishedAs, r.cfg.Out, leftOutReason, leftOutRemedy), leftOutReason)
 	}
-	suspect := r.recordAttempt(res)
+	suspect, hasChanged := r.failed.record(res)
+	if hasChanged {
+		r.writeRetryStatus()
+	}
+	r.updatePause(res, suspect)
+}
+
+// updatePause begins or ends the pause of all files after an attempt. suspect applies only to an undecided rejection.
+func (r *runner) updatePause(res Result, suspect suspicion) {
 	switch {
-	case res.Outcome == PutBack, res.Outcome == Abandoned, r.login != nil: // an upload on an open connection does not end the wait for a login
+	case res.Outcome == PutBack, res.Outcome == Abandoned:
+	case r.pause.awaitsLogin(): // an upload on an open connection does not end that wait
 	case res.isRejectedLogin():
-		r.beginLoginWait(res)
+		r.recordRejectedLogin(res)
 	case res.blockErr != nil:
-		r.pauseAll(res.blockErr, res.blocker)
-		r.awaitsRoom = r.awaitsRoom || res.sawFullDisk // a parallel attempt may have freed the space already
+		r.pause.begin(res.blockErr, res.blocker)
+		if res.sawFullDisk { // a parallel attempt may have freed the space already
+			r.pause.awaitRoom()
+		}
 		if r.cfg.To != nil {
 			r.check = checkNeeded
 		}
@@ -384,34 +377,8 @@ func (r *runner) record(res Result) {
 		if res.timedOut { // otherwise a server that does not respond would use up the attempts of all files
 			r.check = checkNeeded
 		}
-		r.isPaused = false
-		r.status.set(&r.blocker, connector.Blocker{})
+		r.pause.end()
 	}
-}
-
-// pauseAll stops taking files for a pause that doubles each time. It reports each cause once. The
-// error may quote the command's output, so it goes only to cfg.OnError. The node sees only the
-// Blocker.
-func (r *runner) pauseAll(why error, b connector.Blocker) {
-	r.status.set(&r.blocker, b)
-	r.awaitsRoom = r.cfg.To == nil && !r.hasRoom()
-	if !r.isPaused {
-		r.lastCause = ""
-		r.pauses.Reset()
-	}
-	if !r.isPaused || !time.Now().Before(r.pausedUntil) { // parallel attempts that fail together count once
-		r.isPaused = true
-		r.pausedUntil = time.Now().Add(r.nextPause(&r.pauses))
-	}
-	if r.lastCause != why.Error() {
-		r.lastCause = why.Error()
-		r.reportError(fmt.Errorf("%w; all files wait without using up an attempt, and processing resumes within %s after this is fixed", why, retry.Work.Limit()))
-	}
-}
-
-// nextPause returns the length of the next pause after a failure that affects all files.
-func (r *runner) nextPause(b *retry.Backoff) time.Duration {
-	return r.cfg.seams.scaled(b.Next(retry.Work))
 }
 
 func (r *runner) reportError(err error) {

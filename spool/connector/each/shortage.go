@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
@@ -124,29 +123,23 @@ func (r *runner) makeRoom(in *input) {
 	in.eachLeftover(func(e ownEntry) { _ = removeTree(e.parent, e.name) }) // deleteWorkDir deals with the rest
 }
 
-// hasRoom reports whether the disks of the inbox and the outbox have free space.
-func (r *runner) hasRoom() bool {
-	if lacksSpace(r.store.each) {
+// lacksRoom reports whether a command lacks free space on the disk of the inbox or the outbox.
+func (r *runner) lacksRoom() bool {
+	if r.cfg.To != nil {
 		return false
 	}
-	if r.cfg.Out == "" {
+	if lacksSpace(r.store.each) {
 		return true
+	}
+	if r.cfg.Out == "" {
+		return false
 	}
 	out, err := r.cfg.seams.open(r.cfg.Out)
 	if err != nil {
-		return true // the attempts report that
+		return false // the attempts report that
 	}
 	defer func() { _ = out.Close() }() // only read
-	return !lacksSpace(out)
-}
-
-// checkRoom clears the blocker of a pause for space once space is free. No attempt may follow that would clear it,
-// because the files can have moved to other workers.
-func (r *runner) checkRoom() {
-	if r.awaitsRoom && r.hasRoom() {
-		r.awaitsRoom = false
-		r.status.set(&r.blocker, connector.Blocker{})
-	}
+	return lacksSpace(out)
 }
 
 // fullDiskBytes is the free space below which a command may have failed to write.

@@ -4,17 +4,13 @@ import (
 	"cmp"
 	"container/list"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector"
-	"github.com/bucket-relay/bucket-relay/spool/connector/each/command"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
-	"github.com/bucket-relay/bucket-relay/spool/disk"
 )
 
 const (
@@ -25,44 +21,7 @@ const (
 	// maxFailedFiles bounds the memory for failed uploads. A further file is not reported, and uses up
 	// no attempt for a rejection until another file is removed.
 	maxFailedFiles = 1 << 16
-	// maxRetryTextBytes bounds each text of a RetryStatus, so that it fits in connector.ReportBytes when escaped.
-	maxRetryTextBytes = 420
 )
-
-// RetryStatus describes the files whose upload or command has failed and will be retried. It includes those whose
-// failure has blocked all files, because the next success clears the Blocker even if one file keeps failing.
-// Every client of the node may read it, except for LastLine.
-type RetryStatus struct {
-	Files  int    `json:"files"`
-	Oldest string `json:"oldest"` // the name of the file that failed first
-	Since  int64  `json:"since"`  // when it did, as a Unix time; an estimate after a restart
-	Reason string `json:"reason"` // why it failed the last time
-	Remedy string `json:"remedy"`
-	// IsCommand is set if the runner has a command instead of a destination.
-	IsCommand bool `json:"command,omitempty"`
-	// LastLine is the last line that the command printed for Oldest. It may quote the file, so it is only for operators.
-	LastLine string `json:"last_line,omitempty"`
-	// LogCommand is [Service.LogCommand] if IsCommand is set.
-	LogCommand string `json:"log_command,omitempty"`
-}
-
-// commandFailure describes a failed command without its output. It returns nil after a success.
-func (r *runner) commandFailure(end commandResult, log *command.Log) *remote.Failure {
-	if end.err == nil {
-		return nil
-	}
-	if r.hasHitSandbox(log) {
-		return &remote.Failure{Reason: end.err.Error(), Remedy: sandboxRemedy}
-	}
-	return &remote.Failure{Reason: end.err.Error(), Remedy: fmt.Sprintf("fix the cause, which %s shows; to retry at once, %s", r.cfg.Service.log(), r.cfg.Service.restart())}
-}
-
-const sandboxRemedy = "to let the service write there, repeat its `--start` command with `--allow DIRECTORY`"
-
-// hasHitSandbox reports whether the command of a service has printed the error that the service's sandbox causes.
-func (r *runner) hasHitSandbox(log *command.Log) bool {
-	return r.cfg.Service != Service{} && strings.Contains(strings.ToLower(log.Text()), "read-only file system")
-}
 
 // failedFiles tracks the files that wait for another attempt. For uploads, it collects the evidence on whether a
 // rejection is due to the file or the server. The file is at fault if the server rejects it, then
@@ -243,71 +202,4 @@ func (u *failedFiles) add(since map[string]time.Time) {
 var failedBeforeStart = &remote.Failure{
 	Reason: "its last attempt was interrupted or failed before `each` was restarted",
 	Remedy: "wait for the next attempt, which is due now",
-}
-
-// openRetryStatus replaces the last runner's RetryStatus with the files that are in backoff. It omits
-// a file whose path is too long for a directory entry. No attempt may be running.
-func (r *runner) openRetryStatus() error {
-	since := map[string]time.Time{}
-	err := eachAttemptDir(r.store.each, func(sub disk.Dir, s backoffDir) error {
-		first := r.firstFailure(s)
-		return disk.Each(sub, func(e disk.Entry) error {
-			if path, ok := cutBackoffName(e.Name); ok && e.Type.IsRegular() && len(since) < maxFailedFiles {
-				since[path] = first
-			}
-			return nil
-		})
-	})
-	r.failed.add(since)
-	r.writeRetryStatus()
-	return err
-}
-
-// firstFailure estimates from their backoffs when the files of a backoff directory first failed,
-// so that a restart does not reset their age.
-func (r *runner) firstFailure(s backoffDir) time.Time {
-	first := time.Unix(s.due, 0)
-	now := time.Now()
-	for waits := range min(s.waits, r.cfg.Tries+maxTempFailWaits) {
-		first = first.Add(-r.cfg.seams.backoff(waits + 1))
-	}
-	if s.waits == 0 || first.After(now) {
-		return now
-	}
-	return first
-}
-
-func (r *runner) writeRetryStatus() {
-	s := r.failed.status()
-	if s.Files > 0 && r.cfg.To == nil {
-		s.IsCommand = true
-		s.LogCommand = r.cfg.Service.LogCommand
-	}
-	if err := connector.WriteReport(r.store.each, retriesFile, s); err != nil {
-		r.reportOnce("cannot report the failed attempts to the node: "+err.Error(), retriesFile)
-	}
-}
-
-// recordAttempt tracks the result of an attempt.
-func (r *runner) recordAttempt(res Result) suspicion {
-	s, changed := r.failed.record(res)
-	if changed {
-		r.writeRetryStatus()
-	}
-	return s
-}
-
-// suspectServer acts on a rejection for which either the file or the server may be at fault.
-func (r *runner) suspectServer(s suspicion, f *remote.Failure) {
-	switch s {
-	case rejectedOnce:
-	case rejectedAgain:
-		r.status.set(&r.blocker, connector.BlockerOf(f))
-		if now := time.Now(); r.pausedUntil.Before(now) {
-			r.pausedUntil = now // the Blocker is not stale
-		}
-	case rejectsAll:
-		r.pauseAll(fmt.Errorf("the server has rejected %d files in a row: %w", outageFiles, f), connector.BlockerOf(f))
-		r.check = checkNeeded
-	}
 }
