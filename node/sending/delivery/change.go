@@ -12,8 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
 	"github.com/bucket-relay/bucket-relay/node/history"
 	"github.com/bucket-relay/bucket-relay/node/sending/delivery/schedule"
-	"github.com/bucket-relay/bucket-relay/spool/await"
-	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
@@ -63,41 +61,6 @@ func (u *Uploader) count(ctx context.Context, name string, s scope) (c Changed, 
 	c.Files = d.Files + retained
 	c.Delivered = retained + delivered.Released
 	return c, d.Shared + max(0, delivered.Shared-shared), err
-}
-
-// HasQueue reports whether the outbox has a directory for a collector's queue or an unassigned queue.
-func (u *Uploader) HasQueue(name string) bool {
-	_, err := u.find(name)
-	return err == nil
-}
-
-// handle gives access to a collector's queue or an unassigned queue.
-type handle struct {
-	files  *outbox.Queue
-	workMu *longlock.Mutex
-	wake   chan struct{}
-	queue  *queue // nil for an unassigned queue
-}
-
-// suspend waits until the loop of the queue is idle, and keeps it idle until resume.
-func (h handle) suspend() { h.workMu.Lock() }
-
-func (h handle) resume() {
-	h.workMu.Unlock()
-	await.Signal(h.wake)
-}
-
-func (u *Uploader) find(name string) (handle, error) {
-	cluster, _, _ := outbox.CutQueueName(name)
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if uq := u.router.unassigned[fsm.ClusterName(cluster)]; uq != nil && uq.files.Name() == name {
-		return handle{files: uq.files, workMu: &uq.workMu, wake: uq.wake}, nil
-	}
-	if q := u.queues[name]; q != nil && q.attached() {
-		return handle{files: q.dir.files, workMu: &q.workMu, wake: q.wake, queue: q}, nil
-	}
-	return handle{}, fmt.Errorf("%w: %s", ErrNoQueue, name)
 }
 
 // Move moves the files of a queue that entered it before the given time to the queue named to. If

@@ -12,7 +12,7 @@
 //  5. A request reads its files and sends them over the collector's link, with their digests and the queue's
 //     watermarks (request.go, offers.go, reader.go, package link).
 //  6. The collector publishes the file and responds with a receipt, or the attempt fails. That result decides what
-//     becomes of the file (results.go, triage.go).
+//     becomes of the file (finish.go, triage.go).
 //  7. A published file is removed from the queue (queuedir.go). The last queue to remove it deletes the data. Any
 //     other file is retried, given to another collector (failover.go), or made a dead letter.
 //
@@ -31,7 +31,7 @@
 //  4. Meanwhile the pool follows the workers' loads (pool.go, worker.go), and takes a job back if another worker would
 //     begin it sooner (recall.go). Package balance makes these decisions, and its design has the protocol.
 //  5. When the job is processed, its file is removed as in step 7. A failed job stays until an operator retries or
-//     removes it (failed.go, jobs.go).
+//     removes it (failed.go, jobs.go). An operator may also cancel an unfinished job (withdraw.go).
 //
 // If the holder loses a job, the queue forgets the receipt and sends the file again. After a restart, the queue looks
 // up its receipts with queries, which saves the uploads (receipt_recovery.go). A retained file whose content is no

@@ -367,11 +367,6 @@ func (h *holder) failedAmong(files []*retainedFile) map[*retainedFile]job.Job {
 	return jobs
 }
 
-// isGone reports whether a file with this state after [spool.JobDiscard] has left its inbox unprocessed.
-func isGone(state spool.ProcessingState) bool {
-	return state == spool.ProcessingUnknown || state == spool.ProcessingDiscarded
-}
-
 // mustActThere returns the error for a change that needs a collector which has failed.
 func mustActThere(at *jobsAt, command string) error {
 	return message.Errorf("%w: %s; use %s",

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 )
@@ -64,34 +63,4 @@ func TestRetryIsANewRun(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestWithdrawalKeepsTheFilesOfAnOlderCollector(t *testing.T) {
-	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.start()
-		b.deliver("job")
-		got, err := b.up.Withdraw(t.Context(), Withdrawal{Cluster: "c", Matches: func(string) bool { return true }})
-		if err != nil || got.Left != 1 || got.Waiting+got.Deferred > 0 || len(got.Notes) != 1 {
-			t.Errorf("got %+v, %v", got, err)
-		}
-		b.wantRetained("a", 1, 0)
-	})
-}
-
-func TestNoWatermarkPassesAFileThatItsCollectorHasYetToDiscard(t *testing.T) {
-	inBubble(t, fsm.ModeOne, []string{"a"}, func(t *testing.T, b *retainFixture) {
-		b.start()
-		b.change("a", func(in *fakeInbox) { in.jobsCode = link.CodeUnreachable })
-		b.deliver("cancelled")
-		got, err := b.up.Withdraw(t.Context(), Withdrawal{Cluster: "c", Matches: func(string) bool { return true }})
-		if err != nil || got.Deferred != 1 {
-			t.Fatalf("got %+v, %v", got, err)
-		}
-		b.deliver("later")
-		b.change("a", func(in *fakeInbox) {
-			if in.isSettled(in.published[0].key) {
-				t.Error("the inbox can no longer find the file")
-			}
-		})
-	})
 }

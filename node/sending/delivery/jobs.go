@@ -332,3 +332,13 @@ func (h *holder) apply(changes []jobChange) {
 	h.backoff.Reset()
 	h.queryAt = time.Now()
 }
+
+// isInProgress reports whether a job is running, or has results that are on their way.
+func isInProgress(state spool.ProcessingState) bool {
+	return state == spool.ProcessingRunning || state == spool.ProcessingOutputPending
+}
+
+// isGone reports whether a file with this state after [spool.JobDiscard] has left its inbox unprocessed.
+func isGone(state spool.ProcessingState) bool {
+	return state == spool.ProcessingUnknown || state == spool.ProcessingDiscarded
+}

@@ -23,7 +23,7 @@ import (
 // The queue does the locking and connects its parts: the directory holds the files, the schedule
 // decides what to send, the collector tracks health, failover gives files to other collectors,
 // retention keeps delivered files until they are processed, and the cluster's pool follows the collector's load.
-// The methods in this file are the queue's inputs. Those in loop.go start its work, and those in results.go end it.
+// The methods in this file are the queue's inputs. Those in loop.go start its work, and those in finish.go end it.
 type queue struct {
 	env       *environment
 	uploader  *Uploader // finds the other queues; its methods take Uploader.mu, so mu must not be held

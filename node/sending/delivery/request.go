@@ -16,7 +16,7 @@ import (
 const minResumedSize = 8 << 10
 
 // request reads the files that a schedule has chosen and sends them. It runs in its own goroutine, which owns the
-// files meanwhile. The queue that has the files starts the request, and acts on its results (results.go).
+// files meanwhile. The queue that has the files starts the request, and acts on its results (finish.go).
 type request struct {
 	schedule.Request[*file]
 	env       *environment

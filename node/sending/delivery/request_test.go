@@ -2,8 +2,6 @@ package delivery
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -115,49 +113,4 @@ func TestGatedResultWaitsForAStandInToo(t *testing.T) {
 	if f.isDueForStandIn(time.Minute, now) || !f.isDueForStandIn(time.Minute, now.Add(gatePause)) {
 		t.Errorf("the result is due at %s", f.standIn.retryAt)
 	}
-}
-
-func TestWithdrawalSelectsOneOfTwoFilesWithTheSameName(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newFixture(t, to("c"), cluster("c", fsm.ModeOne, "a"))
-		b.unreachable("a")
-		old, fresh := spool.NewTrackingID([]byte("old")), spool.NewTrackingID([]byte("fresh"))
-		for _, job := range []spool.TrackingID{old, fresh} {
-			b.stop()
-			b.dropResult("film", job)
-			b.start()
-			b.advance(time.Minute)
-		}
-		if _, err := os.Stat(filepath.Join(b.dir, "film")); err == nil {
-			t.Fatal("the result is unclaimed")
-		}
-		jobOf := func() map[outbox.Inode]spool.TrackingID {
-			results, err := b.ob.Results(t.Context(), true)
-			if err != nil {
-				t.Fatal(err)
-			}
-			jobs := map[outbox.Inode]spool.TrackingID{}
-			for _, r := range results {
-				jobs[r.Inode] = r.Job
-			}
-			return jobs
-		}
-		before := jobOf()
-		_, err := b.up.Withdraw(t.Context(), Withdrawal{
-			Cluster: "c",
-			Matches: func(string) bool { return true },
-			Selects: func(it outbox.Item) bool { return before[it.Inode()] == old },
-		})
-		b.advance(time.Second)
-		after := jobOf()
-		if err != nil || len(before) != 2 || len(after) != 1 {
-			t.Fatalf("the results were %v, and are %v: %v", before, after, err)
-		}
-		for _, job := range after {
-			if job != fresh {
-				t.Error("the other result is left")
-			}
-		}
-		b.stop()
-	})
 }
