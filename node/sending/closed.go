@@ -49,7 +49,7 @@ type leftovers struct {
 // directory without another use stays in the list, so that it is drained or reported as missing when its outbox returns.
 func (ds *outboxDirs) countLeftovers() {
 	for _, d := range ds.in(stateClosed, stateOrphaned) {
-		next := ds.count(d)
+		next := ds.recount(d)
 		ds.locked(func() { d.view = next })
 		isBusy := d.attempt != nil || d.watch != nil
 		awaitsOutbox := d.state == stateOrphaned && (d.left.reuse == notReused || d.record.HadFiles)
@@ -59,8 +59,8 @@ func (ds *outboxDirs) countLeftovers() {
 	}
 }
 
-// count returns the view of a directory with a new count. It waits at most diskguard.CheckWait.
-func (ds *outboxDirs) count(d *outboxDir) view {
+// recount returns the view of a directory with a new count. It waits at most diskguard.CheckWait.
+func (ds *outboxDirs) recount(d *outboxDir) view {
 	v := d.view
 	if v.record.ID == "" || !ds.ownsPath(d) {
 		v.left = leftovers{isEnded: true}
@@ -116,55 +116,78 @@ func copiesSubdirectory(c config.Uploader, path string) bool {
 	return !selection.Hides(name) && !selection.Excludes(name, true)
 }
 
-// count reads the directory, and updates v.left and v.record.
+// count updates v.left and v.record. It first finds out whether the path still leads to the recorded outbox.
 func (v *view) count(host *mount.View, open []*role) {
-	record := &v.record
-	left := &v.left
-	countFiles := func(path string) (outbox.Leftovers, error) {
-		if left.reuse != notReused {
-			return outbox.CountClaimed(path)
-		}
-		return outbox.CountLeftovers(path, record.selection())
-	}
 	if v.strays.Files > 0 && leadsElsewhere(v.path, v.strays.Place) {
-		left.err = errCovered
-		record.HadFiles = true
+		v.left.err = errCovered
+		v.record.HadFiles = true
 		return
 	}
-	if errors.Is(host.Check(v.path), mount.ErrReplaced) { // the sandbox keeps a directory that was moved or covered
-		left.isEnded = !host.IsRemounted(v.path)
-		if !left.isEnded {
-			covered, err := countFiles(v.path)
-			left.err = errCovered
-			record.HadFiles = covered.Files > 0 || (err != nil && record.HadFiles)
-		}
+	if errors.Is(host.Check(v.path), mount.ErrReplaced) {
+		v.countReplaced(host)
 		return
 	}
 	id, err := outbox.ReadSpoolID(v.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		left.err = err
+		v.left.err = err
 		return
 	}
-	if id.String() != record.ID {
-		left.err = cmp.Or(host.CheckVisible(v.path), record.checkMount())
-		left.isEnded = left.err == nil
+	if id.String() != v.record.ID { // the outbox was removed, unless a sandbox or a mount explains its absence
+		v.left.err = cmp.Or(host.CheckVisible(v.path), v.record.checkMount())
+		v.left.isEnded = v.left.err == nil
 		return
 	}
+	v.countRecorded(id, open)
+}
+
+// countReplaced handles a directory that the sandbox keeps, although it was moved or covered outside the sandbox.
+func (v *view) countReplaced(host *mount.View) {
+	if !host.IsRemounted(v.path) {
+		v.left.isEnded = true
+		return
+	}
+	v.left.err = errCovered
+	covered, err := v.countFiles()
+	if covered.Files > 0 {
+		v.record.HadFiles = true
+	} else if err == nil {
+		v.record.HadFiles = false
+	}
+}
+
+// countRecorded handles a directory that still has the recorded outbox, whose spool id is id.
+func (v *view) countRecorded(id spool.SpoolID, open []*role) {
 	if now, err := mount.OriginOf(v.path); err == nil { // the id of a file system can change at a boot
-		record.Origin = datadir.Origin{Path: now.Path, FileSystem: now.FileSystem, Dir: now.Dir}
+		v.record.Origin = datadir.Origin{Path: now.Path, FileSystem: now.FileSystem, Dir: now.Dir}
 	}
-	left.Leftovers, left.err = countFiles(v.path)
-	if left.err != nil {
+	found, err := v.countFiles()
+	v.left.Leftovers = found
+	v.left.err = err
+	if err != nil {
 		// The node has no access to a subdirectory that a producer has created since the outbox was closed.
-		record.HadFiles = record.HadFiles || left.Files > 0 || errors.Is(left.err, fs.ErrPermission)
+		if found.Files > 0 || errors.Is(err, fs.ErrPermission) {
+			v.record.HadFiles = true
+		}
 		return
 	}
-	run := strconv.FormatUint(left.LastRun, 16)
-	record.LastRun = cmp.Or(record.LastRun, run)
-	record.HadFiles = left.Files > 0
+	v.record.HadFiles = found.Files > 0
+
+	run := strconv.FormatUint(found.LastRun, 16)
+	if v.record.LastRun == "" {
+		v.record.LastRun = run
+	}
+	hasRunAgain := v.record.LastRun != run
 	isOpenHere := func(r *role) bool { return r.outbox.SpoolID() == id && r.outbox.IsAt(v.path) } // through another path
-	isOutboxAgain := record.LastRun != run || slices.ContainsFunc(open, isOpenHere)
-	left.isEnded = isOutboxAgain || (left.reuse != notReused && left.Files == 0)
+	isOutboxAgain := hasRunAgain || slices.ContainsFunc(open, isOpenHere)
+	isEmptyAndReused := found.Files == 0 && v.left.reuse != notReused
+	v.left.isEnded = isOutboxAgain || isEmptyAndReused
+}
+
+func (v *view) countFiles() (outbox.Leftovers, error) {
+	if v.left.reuse != notReused {
+		return outbox.CountClaimed(v.path)
+	}
+	return outbox.CountLeftovers(v.path, v.record.selection())
 }
 
 // checkMount returns an error if the directory's file system is not mounted, or if its path leads into another mount than
