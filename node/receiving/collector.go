@@ -84,10 +84,10 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 	if err := in.cfg.Mounts.RenewInherited(c.Spool, inbox.LedgerIDAt, inbox.RenewLedger); err != nil {
 		return nil, err
 	}
-	if err := in.checkLedger(c); err != nil {
+	if err := in.ledgers.checkOwner(c); err != nil {
 		return nil, err
 	}
-	former, err := in.formerDir(c, log)
+	former, err := in.ledgers.formerDir(c, in.all, log)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (in *Inboxes) openInbox(r *role, log *slog.Logger) (*inbox.Inbox, error) {
 		AcknowledgeProcessed: r.acknowledgesProcessed(),
 		Journal:              r.journal,
 		JournalIsProof:       r.cache != nil,
-		WasAway:              in.wasAway(c),
+		WasAway:              in.ledgers.wasAway(c),
 		Monitor:              &r.monitor,
 		Worker:               c.Worker,
 		Cluster:              string(c.Cluster),

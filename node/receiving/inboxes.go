@@ -101,10 +101,8 @@ type Inboxes struct {
 	cfg     Config
 	life    context.Context // ends when the node closes
 	log     *slog.Logger
-	ledgers *datadir.Index[fsm.CollectorID] // the owner of each ledger, by ledger id
-	paths   *datadir.Index[string]          // where each collector last had its inbox open, by collector id
-	served  *datadir.Index[string]          // the ledger id of each served inbox, by path; see isServedLocked
-	saving  sync.Mutex                      // held by SaveLedgers, so that older records never replace newer ones
+	ledgers *ledgerRecords
+	served  *datadir.Index[string] // the ledger id of each served inbox, by path; see isServedLocked
 	senders senders
 	names   *senderNames
 
@@ -117,11 +115,7 @@ type Inboxes struct {
 // New loads the saved state from the data directory. It opens no inbox. life must end when the node
 // begins to close.
 func New(life context.Context, cfg Config) (*Inboxes, error) {
-	ledgers, err := datadir.OpenIndex[fsm.CollectorID](filepath.Join(cfg.DataDir, datadir.LedgersFile), "ledgers")
-	if err != nil {
-		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node last ran", err)
-	}
-	paths, err := openPaths(cfg, ledgers)
+	ledgers, err := openLedgerRecords(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +128,6 @@ func New(life context.Context, cfg Config) (*Inboxes, error) {
 		life:    life,
 		log:     cfg.Logger,
 		ledgers: ledgers,
-		paths:   paths,
 		served:  served,
 		names:   &senderNames{onMember: cfg.OnMemberName},
 		added:   make(chan struct{}),

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -21,16 +22,45 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 )
 
-// checkLedger rejects an inbox that belongs to another collector of this node. The collectors of a
+// ledgerRecords remembers the ledger and the inbox directory of each collector, so that a moved inbox is recognized.
+// It is safe for concurrent use.
+type ledgerRecords struct {
+	mounts *diskguard.Mounts
+	owners *datadir.Index[fsm.CollectorID] // by ledger id
+	paths  *datadir.Index[string]          // where each collector last had its inbox open, by collector id
+	saving sync.Mutex                      // held by save, so that older records never replace newer ones
+}
+
+// openLedgerRecords reads the records. Version 0.4.0 and older did not record the paths, so missing paths come from the
+// records of ledgers and directories.
+func openLedgerRecords(cfg Config) (*ledgerRecords, error) {
+	owners, err := datadir.OpenIndex[fsm.CollectorID](filepath.Join(cfg.DataDir, datadir.LedgersFile), "ledgers")
+	if err != nil {
+		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node last ran", err)
+	}
+	paths, err := datadir.OpenDeferredIndex[string](filepath.Join(cfg.DataDir, datadir.InboxesFile), "inboxes", cfg.Backlog)
+	if err != nil {
+		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node last ran", err)
+	}
+	return &ledgerRecords{mounts: cfg.Mounts, owners: owners, paths: paths}, paths.Change(func(all map[string]string) {
+		for path, d := range cfg.Mounts.Saved() {
+			if owner := string(owners.Get(d.ID)); owner != "" && all[owner] == "" {
+				all[owner] = path
+			}
+		}
+	})
+}
+
+// checkOwner rejects an inbox that belongs to another collector of this node. The collectors of a
 // cluster receive the same files under the same ids, so a collector with another's ledger would
 // acknowledge files that it never received. The exception is a collector for which no ledger is
 // recorded. It may be the recorded owner under a new id, so it is accepted.
-func (in *Inboxes) checkLedger(c config.Collector) error {
+func (l *ledgerRecords) checkOwner(c config.Collector) error {
 	id, err := inbox.LedgerIDAt(c.Spool)
 	if err != nil {
 		return nil // inbox.Open creates the ledger or reports the error
 	}
-	owners := in.ledgers.All()
+	owners := l.owners.All()
 	owner := owners[id.String()]
 	if owner == "" || owner == c.ID || !slices.Contains(slices.Collect(maps.Values(owners)), c.ID) {
 		return nil
@@ -42,59 +72,26 @@ func (in *Inboxes) checkLedger(c config.Collector) error {
 	}
 }
 
-// SaveLedgers records the owner of each ledger and the path of each open inbox, for the next start or reload.
-func (in *Inboxes) SaveLedgers() {
-	in.saving.Lock()
-	defer in.saving.Unlock()
+// save records the ledger and the path of each open inbox.
+func (l *ledgerRecords) save(roles func() []*role) error {
+	l.saving.Lock()
+	defer l.saving.Unlock()
 	owners := map[string]fsm.CollectorID{}
 	paths := map[string]string{}
-	for _, r := range in.all() {
+	for _, r := range roles() {
 		if id := r.ledger.Load(); id != nil {
 			owners[id.String()] = r.cfg.ID
 			paths[string(r.cfg.ID)] = r.cfg.Spool
 		}
 	}
-	if err := errors.Join(in.ledgers.Put(owners), in.paths.Put(paths)); err != nil {
-		in.log.Debug("cannot record the ledgers of the inboxes", "err", err)
-	}
-}
-
-// openPaths reads where each collector last had its inbox open. Version 0.4.0 and older did not record
-// that, so missing entries come from the records of ledgers and directories.
-func openPaths(cfg Config, ledgers *datadir.Index[fsm.CollectorID]) (*datadir.Index[string], error) {
-	paths, err := datadir.OpenDeferredIndex[string](filepath.Join(cfg.DataDir, datadir.InboxesFile), "inboxes", cfg.Backlog)
-	if err != nil {
-		return nil, fmt.Errorf("%w; remove it if no inbox was moved since the node last ran", err)
-	}
-	return paths, paths.Change(func(all map[string]string) {
-		for path, d := range cfg.Mounts.Saved() {
-			if owner := string(ledgers.Get(d.ID)); owner != "" && all[owner] == "" {
-				all[owner] = path
-			}
-		}
-	})
-}
-
-// OwnerAt returns the collector of this node whose ledger is at path. It returns "" if there is none, or
-// if the disk does not respond within diskguard.CheckWait.
-func (in *Inboxes) OwnerAt(path string) fsm.CollectorID {
-	var owner fsm.CollectorID
-	done := diskguard.Background(func() {
-		if id, err := inbox.LedgerIDAt(path); err == nil {
-			owner = in.ledgers.Get(id.String())
-		}
-	})
-	if !diskguard.ClosedBy(done, time.Now().Add(diskguard.CheckWait)) {
-		return ""
-	}
-	return owner
+	return errors.Join(l.owners.Put(owners), l.paths.Put(paths))
 }
 
 // wasAway reports whether a collector last used a ledger that is not in its directory now.
 // If the record of that ledger is gone, a change of the path counts.
-func (in *Inboxes) wasAway(c config.Collector) bool {
-	lastPath := cmp.Or(in.paths.Get(string(c.ID)), c.Spool)
-	lastID := in.cfg.Mounts.LastID(lastPath)
+func (l *ledgerRecords) wasAway(c config.Collector) bool {
+	lastPath := cmp.Or(l.paths.Get(string(c.ID)), c.Spool)
+	lastID := l.mounts.LastID(lastPath)
 	if lastID == "" {
 		return lastPath != c.Spool
 	}
@@ -104,8 +101,8 @@ func (in *Inboxes) wasAway(c config.Collector) bool {
 
 // formerDir returns the directory from which a collector must import its record of deliveries, or "".
 // Without that record, a moved inbox would publish again every file whose receipt its sender missed.
-func (in *Inboxes) formerDir(c config.Collector, log *slog.Logger) (string, error) {
-	former := in.paths.Get(string(c.ID))
+func (l *ledgerRecords) formerDir(c config.Collector, roles func() []*role, log *slog.Logger) (string, error) {
+	former := l.paths.Get(string(c.ID))
 	if former == "" || former == c.Spool {
 		return "", nil
 	}
@@ -113,13 +110,35 @@ func (in *Inboxes) formerDir(c config.Collector, log *slog.Logger) (string, erro
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		return "", inbox.FormerDirError(former, err)
 	}
-	inUse := slices.ContainsFunc(in.all(), func(r *role) bool { return r.cfg.Spool == former })
-	if err == nil && !inUse && in.ledgers.Get(id.String()) == c.ID {
+	inUse := slices.ContainsFunc(roles(), func(r *role) bool { return r.cfg.Spool == former })
+	if err == nil && !inUse && l.owners.Get(id.String()) == c.ID {
 		return former, nil
 	}
-	if id, err := inbox.LedgerIDAt(c.Spool); err != nil || in.ledgers.Get(id.String()) != c.ID {
+	if id, err := inbox.LedgerIDAt(c.Spool); err != nil || l.owners.Get(id.String()) != c.ID {
 		log.Warn("the former inbox directory no longer has the collector's ledger: files that were delivered before are published again if their senders retry them",
 			"former", former, "inbox", c.Spool)
 	}
 	return "", nil
+}
+
+// SaveLedgers records the owner of each ledger and the path of each open inbox, for the next start or reload.
+func (in *Inboxes) SaveLedgers() {
+	if err := in.ledgers.save(in.all); err != nil {
+		in.log.Debug("cannot record the ledgers of the inboxes", "err", err)
+	}
+}
+
+// OwnerAt returns the collector of this node whose ledger is at path. It returns "" if there is none, or
+// if the disk does not respond within diskguard.CheckWait.
+func (in *Inboxes) OwnerAt(path string) fsm.CollectorID {
+	var owner fsm.CollectorID
+	done := diskguard.Background(func() {
+		if id, err := inbox.LedgerIDAt(path); err == nil {
+			owner = in.ledgers.owners.Get(id.String())
+		}
+	})
+	if !diskguard.ClosedBy(done, time.Now().Add(diskguard.CheckWait)) {
+		return ""
+	}
+	return owner
 }

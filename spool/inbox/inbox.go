@@ -130,6 +130,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	tagsInLedger := ordersVersions && (d.hasWindowsNames || lacksTags(cfg.Dir))
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
+	in.reserved = reservedNames{dirs: d, now: cfg.seams.now, isWorker: cfg.Worker, byPath: map[string]reservation{}}
 	in.publisher = newPublisher(in)
 	in.runs.in = in
 	in.singles.in = in
@@ -193,7 +194,7 @@ func (in *Inbox) start(ctx context.Context, former *Inbox) error {
 	if err := in.owners.load(in.ledger.Load()); err != nil {
 		return err
 	}
-	if err := in.loadReservations(); err != nil {
+	if err := in.reserved.load(); err != nil {
 		return err
 	}
 	if err := in.replacements.load(); err != nil {

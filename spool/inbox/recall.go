@@ -261,7 +261,7 @@ func (in *Inbox) deleteTaken(rows []row, scope Recall) error {
 		removed[i] = r.publication()
 	}
 	if scope.ReadsInPlace {
-		if err := in.reserveNames(rows); err != nil {
+		if err := in.reserved.reserve(rows); err != nil {
 			return err
 		}
 	}

@@ -19,8 +19,12 @@ import (
 // That consumer will remove the name, and a new file with that name would then count as processed.
 const nameReservation = time.Hour
 
-// reservedNames has the end of each such reservation. It is safe for concurrent use, and the zero value is empty.
+// reservedNames keeps these reservations in memory and in reservedDir. It is safe for concurrent use.
 type reservedNames struct {
+	dirs     *dirs
+	now      func() time.Time
+	isWorker bool // see Config.Worker
+
 	mu     sync.Mutex
 	byPath map[string]reservation
 }
@@ -34,9 +38,6 @@ type reservation struct {
 func (n *reservedNames) add(path string, r reservation) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.byPath == nil {
-		n.byPath = map[string]reservation{}
-	}
 	if !r.until.Before(n.byPath[path].until) {
 		n.byPath[path] = r
 	}
@@ -58,7 +59,7 @@ func (n *reservedNames) has(path string) bool {
 	return isReserved
 }
 
-func (n *reservedNames) expire(now time.Time) {
+func (n *reservedNames) forgetEnded(now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.byPath, func(_ string, r reservation) bool { return now.After(r.until) })
@@ -71,15 +72,15 @@ const reservedDir = "reserved"
 // maxReservedBytes exceeds the paths of one removal.
 const maxReservedBytes = 4 << 20
 
-// reserveNames reserves the names of files that are about to be removed.
-func (in *Inbox) reserveNames(rows []row) error {
-	until := in.cfg.seams.now().Add(nameReservation)
+// reserve reserves the names of files that are about to be removed.
+func (n *reservedNames) reserve(rows []row) error {
+	until := n.now().Add(nameReservation)
 	paths := make([]string, len(rows))
 	for i, r := range rows {
 		paths[i] = r.publishedAs
-		in.reserved.add(r.publishedAs, reservation{until: until, digest: r.digest})
+		n.add(r.publishedAs, reservation{until: until, digest: r.digest})
 	}
-	d, err := in.dirs.relay.Sub(reservedDir, true)
+	d, err := n.dirs.relay.Sub(reservedDir, true)
 	if err != nil {
 		return err
 	}
@@ -92,25 +93,25 @@ func (in *Inbox) reserveNames(rows []row) error {
 	return errors.Join(err, f.Close())
 }
 
-// loadReservations reserves the stored names.
-func (in *Inbox) loadReservations() error {
-	return in.eachReservation(func(d disk.Dir, name string, until time.Time) error {
+// load reserves the stored names.
+func (n *reservedNames) load() error {
+	return n.eachStored(func(d disk.Dir, name string, until time.Time) error {
 		paths, err := disk.ReadSmall(d, name, maxReservedBytes)
 		for path := range strings.SplitSeq(string(paths), "\x00") {
-			in.reserved.add(path, reservation{until: until})
+			n.add(path, reservation{until: until})
 		}
 		return err
 	})
 }
 
-// expireReservations ends the reservations that are due.
-func (in *Inbox) expireReservations() {
-	now := in.cfg.seams.now()
-	in.reserved.expire(now)
-	if !in.cfg.Worker {
+// expire ends the reservations that are due.
+func (n *reservedNames) expire() {
+	now := n.now()
+	n.forgetEnded(now)
+	if !n.isWorker {
 		return
 	}
-	_ = in.eachReservation(func(d disk.Dir, name string, until time.Time) error { // the next call tries again
+	_ = n.eachStored(func(d disk.Dir, name string, until time.Time) error { // the next call tries again
 		if now.After(until) {
 			return d.Remove(name)
 		}
@@ -118,8 +119,8 @@ func (in *Inbox) expireReservations() {
 	})
 }
 
-func (in *Inbox) eachReservation(visit func(d disk.Dir, name string, until time.Time) error) error {
-	d, err := in.dirs.relay.Sub(reservedDir, false)
+func (n *reservedNames) eachStored(visit func(d disk.Dir, name string, until time.Time) error) error {
+	d, err := n.dirs.relay.Sub(reservedDir, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -212,7 +212,7 @@ func (in *Inbox) checkDisk() {
 	denied := cmp.Or(disk.MayWrite(in.dirs.root), disk.MayWrite(in.dirs.stage))
 	in.health.access.Store(&denied)
 	in.obstacles.recheck()
-	in.expireReservations()
+	in.reserved.expire()
 	if in.counts.diskStatus.Load().full != "" { // the senders may have stopped offering files
 		in.runs.evict()
 	}
