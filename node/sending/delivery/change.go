@@ -156,16 +156,19 @@ func (u *Uploader) dropItems(ctx context.Context, from *outbox.Queue, items []ou
 		return 0, nil, nil
 	}
 	errs, err := from.Drop(ctx, items)
-	var left, dropped []outbox.Item
+	left, err := undropped(items, errs, err)
+	u.events.record(history.Removed, from.Name(), without(items, left), func(_ int, e *history.Event) { e.Reason = "dropped by an operator" })
+	return len(items) - len(left), left, err
+}
+
+// undropped returns the items that stay after a call of [outbox.Queue.Drop], and joins the errors of that call.
+func undropped(items []outbox.Item, errs []error, err error) (left []outbox.Item, _ error) {
 	for i, it := range items {
 		if err != nil || errs[i] != nil {
 			left = append(left, it)
-		} else {
-			dropped = append(dropped, it)
 		}
 	}
-	u.events.record(history.Removed, from.Name(), dropped, func(_ int, e *history.Event) { e.Reason = "dropped by an operator" })
-	return len(items) - len(left), left, errors.Join(append(errs, err)...)
+	return left, errors.Join(append(errs, err)...)
 }
 
 // eachWaiting suspends a queue, forgets its receipts in scope, calls do with batches of the files that entered it

@@ -266,11 +266,10 @@ func (b *jobBatch) recordRetries(files []*retainedFile) error {
 }
 
 func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, files []*retainedFile) (int, error) {
-	kept := b.discard(ctx, at, files)
+	gone := b.discard(ctx, at, files)
 	if at.hasDeclined() {
 		return 0, mustActThere(at, "dead rm")
 	}
-	gone := slices.DeleteFunc(slices.Clone(files), func(f *retainedFile) bool { return slices.Contains(kept, f) })
 	n, err := b.drop(ctx, gone)
 	if err != nil || n == len(files) {
 		return n, err
@@ -278,19 +277,20 @@ func (ff *FailedFiles) remove(ctx context.Context, at *jobsAt, b *jobBatch, file
 	return n, fmt.Errorf("%w: its inbox has retried it, or cannot find its dead letter", ErrNotChanged)
 }
 
-// discard has the holder delete its dead letters of reserved files, and returns the files that it has kept. A settled job
-// is normally deleted already, so the sender does not wait for that response.
-func (b *jobBatch) discard(ctx context.Context, at *jobsAt, files []*retainedFile) (kept []*retainedFile) {
+// discard has the holder delete its dead letters of reserved files, and returns the files that it has not kept.
+// A settled job is normally deleted already, so the sender does not wait for that response.
+func (b *jobBatch) discard(ctx context.Context, at *jobsAt, files []*retainedFile) (gone []*retainedFile) {
 	unsettled := b.unsettled(files)
 	if len(unsettled) < len(files) && at.target.listed {
 		at.collector.followUps.add(spool.JobDiscard, b.idsOf(files))
 	}
-	for i, report := range at.discard(ctx, b.idsOf(unsettled)) {
+	var kept []*retainedFile
+	for i, report := range at.actOrDefer(ctx, spool.JobDiscard, b.idsOf(unsettled)) {
 		if !isGone(report.State) {
 			kept = append(kept, unsettled[i])
 		}
 	}
-	return kept
+	return slices.DeleteFunc(slices.Clone(files), func(f *retainedFile) bool { return slices.Contains(kept, f) })
 }
 
 // unsettled returns the reserved files among files whose holder still has a say.

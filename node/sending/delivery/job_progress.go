@@ -149,7 +149,7 @@ func (b *jobBatch) dropEnded(at *jobsAt) {
 			ended = append(ended, b.files[i])
 		}
 	}
-	at.discard(q.env.ctx, b.idsOf(failed))
+	at.actOrDefer(q.env.ctx, spool.JobDiscard, b.idsOf(failed))
 	_, _ = b.drop(q.env.ctx, append(ended, failed...)) // a file that stays is sent again, and is still cancelled
 }
 

@@ -130,11 +130,6 @@ func (at *jobsAt) act(ctx context.Context, action spool.WorkerAction, ids []spoo
 	return jobs
 }
 
-// discard is act with [spool.JobDiscard].
-func (at *jobsAt) discard(ctx context.Context, ids []spool.ID) []spool.Job {
-	return at.actOrDefer(ctx, spool.JobDiscard, ids)
-}
-
 // actOrDefer is act for an action that deletes files. A collector that does not respond deletes them when it returns.
 // The caller should then store its follow-ups.
 func (at *jobsAt) actOrDefer(ctx context.Context, action spool.WorkerAction, ids []spool.ID) []spool.Job {

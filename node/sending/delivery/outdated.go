@@ -150,11 +150,11 @@ func (o *outdatedJobs) endRetained(ctx context.Context, at *jobsAt, b *jobBatch)
 		}
 	}
 	left, err := failed.endOutdated(ctx, reasonFailureEnded, func() []*retainedFile {
-		kept := failed.discard(ctx, at, failed.files)
+		gone := failed.discard(ctx, at, failed.files)
 		if at.hasDeclined() { // the queue is about to forget the receipts
 			return nil
 		}
-		return slices.DeleteFunc(slices.Clone(failed.files), func(f *retainedFile) bool { return slices.Contains(kept, f) })
+		return gone
 	})
 	if err != nil || len(unfinished.files) == 0 || !at.target.listed {
 		return left, err
@@ -312,10 +312,5 @@ func (d *queueDir) dropSkipped(ctx context.Context, files []*file) (kept []*file
 // dropObsolete is [outbox.Queue.DropObsolete], and returns the items that the caller still owns.
 func (d *queueDir) dropObsolete(ctx context.Context, items []outbox.Item) (left []outbox.Item, _ error) {
 	errs, err := d.files.DropObsolete(context.WithoutCancel(ctx), items)
-	for i, it := range items {
-		if err != nil || errs[i] != nil {
-			left = append(left, it)
-		}
-	}
-	return left, errors.Join(append(errs, err)...)
+	return undropped(items, errs, err)
 }

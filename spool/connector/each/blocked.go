@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strings"
 
 	"github.com/bucket-relay/bucket-relay/spool/connector"
@@ -74,11 +73,8 @@ const (
 // readOrder reports whether the last runner was ordered, and how it derived the keys.
 func readOrder(each disk.Dir) (ordered bool, by order, err error) {
 	text, err := disk.ReadSmall(each, orderedFile, 1<<20)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, by, nil
-	}
 	if err != nil {
-		return false, by, err
+		return false, by, ignoreMissing(err)
 	}
 	if pattern, ok := strings.CutPrefix(string(text), senderOrderMagic); ok {
 		return true, order{pattern: pattern, bySender: true}, nil
@@ -127,11 +123,8 @@ func Fronts(ctx context.Context, inbox string) (find func(name string) Front, er
 		return Front{}
 	}
 	d, err := DeadLetters{Inbox: inbox}.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return find, nil
-	}
 	if err != nil {
-		return find, err
+		return find, ignoreMissing(err)
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	ordered, by, err := readOrder(d.each)

@@ -25,11 +25,8 @@ func Find(inbox, name string) (found []Tried, err error) {
 		return nil, nil
 	}
 	d, err := DeadLetters{Inbox: inbox}.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
 	if err != nil {
-		return nil, err
+		return nil, ignoreMissing(err)
 	}
 	err = eachAttemptDir(d.each, func(sub disk.Dir, s backoffDir) error {
 		tree := disk.NewTree(sub)
@@ -60,11 +57,8 @@ func HasJournal(inbox string) bool {
 // file that is moved during the call.
 func VisitInputs(inbox string, unfinished, dead func(dir disk.Dir, name string)) (err error) {
 	d, err := DeadLetters{Inbox: inbox}.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err)
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	err = eachAttemptDir(d.each, func(sub disk.Dir, _ backoffDir) error {
@@ -94,10 +88,7 @@ func visitInput(parent disk.Dir, e disk.Entry, visit func(disk.Dir, string)) err
 	if path != "" {
 		visit(disk.NewTree(parent), workPath(path))
 	}
-	if errors.Is(err, fs.ErrNotExist) { // the attempt has ended
-		return nil
-	}
-	return err
+	return ignoreMissing(err) // the attempt has ended
 }
 
 // eachAttemptDir visits the directories in try/ and later/. A backoff directory with due 0 represents a

@@ -105,11 +105,8 @@ func (c *reconciliation) load(e disk.Entry) error {
 		return nil
 	}
 	n, err := readNote(c.store.notes, e.Name)
-	if errors.Is(err, fs.ErrNotExist) { // its output has just left
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err) // a missing note had an output, which has just left
 	}
 	c.notes[e.Name] = n
 	switch n.kind {

@@ -122,11 +122,8 @@ func (r *runner) clearScratch(parent disk.Dir, name string, mayHoldInput bool) {
 // recoverScratch clears the scratch directories of the previous runner, whether or not this runner uses any.
 func (r *runner) recoverScratch() error {
 	parent, err := r.openScratchDir(false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err)
 	}
 	defer func() { _ = parent.Close() }() // nothing in it needs to be durable
 	return disk.Each(parent, func(e disk.Entry) error {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"math"
 	"slices"
@@ -54,11 +53,8 @@ func (l *sentLog) open(dir disk.Dir) error {
 	l.records = map[string]sentRecord{}
 	l.isSuspect = true
 	f, err := dir.Open(sentLogFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading
 	lines := bufio.NewScanner(f)

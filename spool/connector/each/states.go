@@ -224,10 +224,7 @@ func lacksNotes(each disk.Dir) (bool, error) {
 	if errors.Is(err, fs.SkipAll) {
 		return true, nil
 	}
-	if errors.Is(err, fs.ErrNotExist) { // no runner has completed its start
-		return false, nil
-	}
-	return false, err
+	return false, ignoreMissing(err) // no runner has completed its start
 }
 
 // eachTakenEntry visits the entries of try/<n>, later/<due> and dead/.

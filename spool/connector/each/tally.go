@@ -62,11 +62,8 @@ type Serving struct {
 // Serving returns the state of the inbox's runner.
 func (w *Watch) Serving() (s Serving, err error) {
 	d, err := w.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return s, nil
-	}
 	if err != nil {
-		return s, err
+		return s, ignoreMissing(err)
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	s.IsRunning, err = connector.IsRunning(d.each)

@@ -76,11 +76,8 @@ func (w *Watch) open() (journalDirs, error) {
 // Count returns the current counts, which are zero if no command ever ran. It reads dead/ only after a change.
 func (w *Watch) Count() (c Counts, err error) {
 	d, err := w.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
-	}
 	if err != nil {
-		return c, err
+		return c, ignoreMissing(err)
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
 	c.Dead, err = w.countDead(d.dead)
@@ -163,11 +160,8 @@ func unlessRecent(dir disk.Stat) disk.Stat {
 // Activity describes the attempts of the running process. Their names are the paths of their files.
 func (w *Watch) Activity() (a connector.Activity, err error) {
 	d, err := w.open()
-	if errors.Is(err, fs.ErrNotExist) {
-		return a, nil
-	}
 	if err != nil {
-		return a, err
+		return a, ignoreMissing(err)
 	}
 	a, err = connector.ReadActivity(d.each)
 	return a, errors.Join(err, d.close())
@@ -215,11 +209,8 @@ const maxLeftovers = 10_000
 // countLeftovers counts the entries of leftovers/, up to maxLeftovers.
 func countLeftovers(each disk.Dir) (n int, err error) {
 	dir, err := each.Sub(leftoversDir, false)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
 	if err != nil {
-		return 0, err
+		return 0, ignoreMissing(err)
 	}
 	err = disk.Each(dir, func(disk.Entry) error {
 		n++

@@ -144,11 +144,8 @@ func (in *input) checkNoLeftovers() error {
 // removeInput removes the input if it still exists. The next Sync of in.dir makes that durable.
 func (in *input) removeInput() error {
 	err := in.checkInput()
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
 	if err != nil {
-		return err
+		return ignoreMissing(err)
 	}
 	return disk.RemoveIfExists(in.dir, in.name)
 }
@@ -196,11 +193,8 @@ func (s *store) clearEntry(parent disk.Dir, name string) (kept string, err error
 		return "", nil
 	}
 	st, err := parent.Stat(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
 	if err != nil {
-		return "", err
+		return "", ignoreMissing(err)
 	}
 	if st.Mode.IsDir() {
 		makeWritable(filepath.Join(parent.Path(), name), st.Mode)
