@@ -103,7 +103,7 @@
 //	      probe.new                left by versions 0.3.0 to 0.7.0; see recover.go
 //	    .new.stage/                second links to the stage files, while dirs.go replaces stage/
 //	    replaced/                  second links to the updates that have just replaced a file; see replacements.go
-//	    reserved/                  the names that a worker gives to no new file; see reserved.go
+//	    reserved/                  the names that the inbox gives to no new file; see reserved.go
 //	    dead/
 //	      <random>.<name>          an unexpected file from stage/, or an old ledger
 //	      <random>.<name>.reason.json  why it was moved here

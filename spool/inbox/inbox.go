@@ -130,7 +130,7 @@ func newInbox(cfg Config, d *dirs, gid int, former *Inbox) *Inbox {
 	tagsInLedger := ordersVersions && (d.hasWindowsNames || lacksTags(cfg.Dir))
 	in.tags = tagStore{cfg: &in.cfg, dirs: d, ledger: &in.ledger, inLedger: tagsInLedger}
 	in.obstacles = obstacleSet{cfg: &in.cfg, dirs: d}
-	in.reserved = reservedNames{dirs: d, now: cfg.seams.now, isWorker: cfg.Worker, byPath: map[string]reservation{}}
+	in.reserved = reservedNames{dirs: d, now: cfg.seams.now, byPath: map[string]reservation{}}
 	in.publisher = newPublisher(in)
 	in.runs.in = in
 	in.singles.in = in

@@ -82,6 +82,18 @@ func TestNameStaysReservedForAConsumerThatReadsInPlace(t *testing.T) {
 	})
 }
 
+func TestEndedReservationsLeaveAnInboxThatIsNoWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := mustTagDir(t)
+		in := mustInbox(t, dir, acknowledgeProcessed)
+		mustPut(t, in, testID(1), "a", "one")
+		wantRecall(t, in, Recall{ReadsInPlace: true, IsCancelled: true}, "recalled-in-doubt", testID(1))
+		time.Sleep(nameReservation + time.Minute)
+		in.checkDisk()
+		want(t, "reservations", relayEntries(t, dir, reservedDir), "[]")
+	})
+}
+
 func TestWithdrawnFileIsPublishedOnceAtTheStart(t *testing.T) {
 	for _, option := range []func(*Config){asWorker, acknowledgeProcessed} {
 		dir := mustWithdrawnFile(t)

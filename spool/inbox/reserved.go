@@ -21,9 +21,8 @@ const nameReservation = time.Hour
 
 // reservedNames keeps these reservations in memory and in reservedDir. It is safe for concurrent use.
 type reservedNames struct {
-	dirs     *dirs
-	now      func() time.Time
-	isWorker bool // see Config.Worker
+	dirs *dirs
+	now  func() time.Time
 
 	mu     sync.Mutex
 	byPath map[string]reservation
@@ -108,9 +107,6 @@ func (n *reservedNames) load() error {
 func (n *reservedNames) expire() {
 	now := n.now()
 	n.forgetEnded(now)
-	if !n.isWorker {
-		return
-	}
 	_ = n.eachStored(func(d disk.Dir, name string, until time.Time) error { // the next call tries again
 		if now.After(until) {
 			return d.Remove(name)
