@@ -30,7 +30,8 @@ Files leave a directory called an outbox, and arrive in one called an inbox.
 A cluster is a named destination with one or more inboxes. Each machine runs a
 node: the first is a member, and the machines that it invites are sites.
 
-Most commands query a running node, by default the one on this machine.`
+Most commands query a running node, by default the one on this machine.
+The Linux package installs the manual in /usr/share/doc/bucket-relay/manual.`
 
 const rootExample = `  # Move every file from /srv/A on machine a to /srv/B on machine b:
   b$ sudo bucket-relay init --collect files=/srv/B --start

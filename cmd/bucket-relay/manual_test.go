@@ -143,10 +143,25 @@ func resolve(root *cobra.Command, line string) error {
 	return nil
 }
 
+func TestHelpHasAtMostThreeExamples(t *testing.T) {
+	root := completeRoot()
+	for _, cmd := range allCommands(root) {
+		if cmd == root { // each of its examples takes several commands
+			continue
+		}
+		if examples := strings.Count(cmd.Example, "\n") + 1; examples > 3 {
+			t.Errorf("%s --help has %d examples; move some to the manual", cmd.CommandPath(), examples)
+		}
+	}
+}
+
 // A longer text belongs in the manual.
 func TestHelpBeforeTheFlagsIsShort(t *testing.T) {
-	const maxLines = 66
+	const maxLines = 45
 	for _, cmd := range allCommands(completeRoot()) {
+		if !cmd.HasParent() { // its help lists all commands
+			continue
+		}
 		var help strings.Builder
 		cmd.SetOut(&help)
 		if err := cmd.Help(); err != nil {

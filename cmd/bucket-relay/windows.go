@@ -27,7 +27,7 @@ var lackedOnWindows = map[string]config.Feature{
 var windowsExamples = map[string]string{
 	"bucket-relay": joinOnWindows + "\n  bucket-relay spools",
 	"join":         joinOnWindows,
-	"add":          `  bucket-relay add --copy "reports=D:\Lab Reports" --subdirectories` + "\n  bucket-relay add --send sales --no-archive",
+	"add":          `  bucket-relay add --copy "reports=D:\Lab Reports"` + "\n  bucket-relay add --send sales --no-archive",
 	"close":        `  bucket-relay close D:\Data`,
 	"confirm":      `  bucket-relay confirm D:\Methods`,
 	"each":         `  bucket-relay each D:\Orders -- D:\Tools\import.bat "{}"`,

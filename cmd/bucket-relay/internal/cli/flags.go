@@ -15,8 +15,7 @@ import (
 )
 
 // CollectorHelp ends the help of each command that takes a collector.
-const CollectorHelp = `A collector is an inbox. Give it by its node, such as shop-4, or by its id. If
-the node has several inboxes, add the cluster: prices@shop-4.`
+const CollectorHelp = `Give an inbox by its node, such as shop-4, or as CLUSTER@NODE, or by its id.`
 
 // WideFlag adds --wide to a command whose table names collectors.
 func WideFlag(cmd *cobra.Command) *bool {
@@ -24,11 +23,9 @@ func WideFlag(cmd *cobra.Command) *bool {
 }
 
 // InboxOptionsHelp explains the options of --collect.
-const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as in orders,processed:
-  processed  senders keep each file until the consumer has finished with it,
-             and send it again if the inbox is lost; not together with replace
-  worker     like processed, and senders move waiting files from a slow or
-             stopped worker to the others; creates a new cluster in the mode one
+const InboxOptionsHelp = `Options of an inbox follow the value of --collect, as in orders,by-sender:
+  processed  senders keep each file until the consumer has finished with it
+  worker     like processed, and the inboxes share the files by load
   by-sender  each sender has a directory, as in shop-3/sales.csv
   replace    a new file overwrites any file of its name, even another sender's
   results    a moved file's job fails if its result would get a name with ~2`
@@ -121,10 +118,8 @@ func (*duration) Type() string { return "duration" }
 
 // TimeHelp explains the values of --since and --until in a command's help.
 const TimeHelp = `A time is a date (2026-07-01), a date with a time (2026-07-01 14:30), today,
-yesterday, or an age (90m, 36h, 7d). Days and times are in UTC, unless a time
-zone follows, as in '2026-07-01 Europe/Berlin' or 'today Local', or they have an
-offset, as in RFC 3339. A day means its first moment, so --until 2026-07-02 ends
-with the last moment of 1 July.`
+yesterday, or an age (90m, 36h, 7d). A day means its first moment. Times are in
+UTC, unless a time zone follows, as in 'today Local' or 'today Europe/Berlin'.`
 
 // PeriodFlags adds --since and --until. The returned function parses them; an absent flag yields the
 // zero time.

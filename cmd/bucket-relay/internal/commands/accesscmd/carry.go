@@ -21,18 +21,13 @@ func newKeyCarry() *cobra.Command {
 		Use:   "carry [SITE...] --before TIME",
 		Short: "Carry the sites over to a new network key",
 		Long: `Approve sites for the newest network key, after all members have it. Each
-approved site fetches a new token over its connection, and keeps its rights. An
-offline site does so when it returns, if the members still have the old network
-key. SITE is a name, a node id or a quoted pattern. The default is all sites.
+approved site fetches a new token by itself. SITE is a name, a node id or a
+quoted pattern, and the default is all sites. Run this on your oldest member.
 
-A thief of the old network key can forge tokens and add devices. The command
-therefore approves only the devices that this member recorded before TIME. Give
-a time at which the old network key was still secret, or 'now' if it still is.
-Use your oldest member, because a member records no device before it joins.
-
-The command lists the other devices, and the exit code is then 1. Repeating it
-with an earlier time withdraws approvals, unless a device has used its approval.
-Use 'bucket-relay sites revoke' for such a device.`,
+A thief of the old network key can add devices, so the command approves only the
+devices that this member recorded before TIME. Give a time at which the old
+network key was still secret, or 'now' if it still is. The command lists the
+other devices, and the exit code is then 1.`,
 		Example: `  sudo bucket-relay key carry --before now
   sudo bucket-relay key carry --before now --dry-run
   sudo bucket-relay key carry 'shop-*' --before '2026-07-01 14:30'`,

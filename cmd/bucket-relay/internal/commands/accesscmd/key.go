@@ -23,29 +23,21 @@ func NewKey() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "key",
 		Short: "Secure a network with a network key",
-		Long: `A network key secures a network. Only nodes that have the network key can be
-members, and the traffic between members is encrypted. Services, operators and
-sites need a token instead; see 'bucket-relay token --help'.
+		Long: `A network key secures a network. Only nodes that have it can be members. Sites,
+scripts and people need a token instead; see 'bucket-relay token --help'.
 
-To secure a network:
+'bucket-relay init' creates a network key. To add one to a network without it:
 
-  1. Generate the network key once:
-       (umask 077; bucket-relay key new > network.key)
-  2. Copy the file to every member with mode 0600, and configure it:
-       network: { key_file: /etc/bucket-relay/network.key }
-  3. Restart the nodes one at a time. If the network was running without a
-     network key, keep 'insecure: true' until every node has been restarted.
-     Then remove that setting and reload.
+  1. Run: (umask 077; bucket-relay key new > network.key)
+  2. Copy the file to every member with mode 0600, and set network.key_file.
+  3. Restart the nodes one at a time, and keep 'insecure: true' until all have
+     restarted. Then remove that setting and reload.
 
 To replace the network key:
 
-  1. Generate a new network key, and run 'bucket-relay key add FILE' with it on
-     every member.
-  2. Run 'bucket-relay key carry --before TIME' for the sites, and give the
-     holders of other tokens new ones. 'bucket-relay key status' lists them.
-  3. Run 'bucket-relay key remove' on every member. It refuses while anything
-     depends on the old network key.
-  4. Run 'bucket-relay backup save FILE'.`,
+  1. Generate a new network key, and give it to 'key add' on every member.
+  2. Run 'key carry' for the sites. Replace the tokens that 'key status' lists.
+  3. Run 'key remove' on every member, and then 'backup save'.`,
 	}, newKeyNew(), newKeyAdd(), newKeyStatus(), newKeyCarry(), newKeyRemove(), newKeyCA())
 }
 
@@ -53,10 +45,9 @@ func newKeyStatus() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "status",
 		Short: "Show which nodes have which network key",
-		Long: `List the network keys by their public ids, newest first, with the nodes that
-lack them. Then list the sites and tokens that still depend on an old network
-key. The last line shows the next step. The exit code is 1 until all members
-have the same single key.`,
+		Long: `List the network keys, and the sites and tokens that still depend on an old one.
+The last line shows the next step. The exit code is 1 until all members have the
+same single network key.`,
 		Example: `  sudo bucket-relay key status`,
 	}, func(ctx context.Context, c *cli.Call) error {
 		members, err := c.Node.Members(ctx)
@@ -120,12 +111,9 @@ func newKeyCA() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "ca",
 		Short: "Print the network's CA certificate",
-		Long: `Print the network's CA certificate in PEM format. Programs such as curl and
-browsers use it to verify the nodes. The certificate is not secret. It changes
-only with the network key, so there are two certificates during a key rotation.
-
-Run the command on a node's machine or with a token. Otherwise it cannot verify
-that the certificate belongs to your network.`,
+		Long: `Print the network's CA certificate, with which curl and browsers verify the
+nodes. It is not secret, and changes only with the network key. Run the command
+on a node's machine or with a token, or it cannot verify the certificate.`,
 		Example: `  sudo bucket-relay key ca > ca.pem
   curl --cacert ca.pem -u ":$(sudo bucket-relay token new --read)" https://b:10088/v1/status`,
 	}, func(ctx context.Context, c *cli.Call) error {

@@ -29,16 +29,9 @@ func newKeyAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add FILE|-",
 		Short: "Add a network key to the member on this machine",
-		Long: `Add the network keys in FILE, or on standard input, to the key file of the member
-on this machine, and reload the member. Run the command with the same new
-network key on every member. The last line shows the next step.
-
-The command also puts back an old network key that was removed too early. FILE
-may be the key file of another member.
-
-It rejects a second new network key during a replacement, and an older one that
-nothing needs. The key file keeps its owner, mode and comments, and is restored
-if the reload fails. It is safe to repeat the command.`,
+		Long: `Add the network keys in FILE, or on standard input, to the member on this
+machine. Run the command with the same file on every member. It is safe to
+repeat, and its last line shows the next step.`,
 		Example: `  (umask 077; bucket-relay key new > new.key)
   sudo bucket-relay key add new.key
   ssh hub-2 sudo bucket-relay key add - < new.key`,
@@ -59,15 +52,11 @@ func newKeyRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove",
 		Short: "Remove the old network key from the member on this machine",
-		Long: `Remove all network keys but the newest from the key file of the member on this
-machine, and reload the member. Run the command on every member, and then save a
-new backup. The last line shows the next step.
+		Long: `Remove all network keys but the newest from the member on this machine. Run the
+command on every member, and then save a new backup.
 
 If members, sites or tokens still depend on an old network key, the command
-lists them and changes nothing, and the exit code is 1. --yes locks them out.
-
-The key file keeps its owner, mode and comments, and is restored if the reload
-fails. It is safe to repeat the command.`,
+lists them, changes nothing and exits with 1. --yes locks them out.`,
 		Example: `  sudo bucket-relay key remove
   sudo bucket-relay key remove --yes   # after a theft`,
 	}

@@ -30,13 +30,11 @@ func NewToken() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "token",
 		Short: "Manage access tokens",
-		Long: `In a network with a network key, services, operators and sites need a
-token. A token has scopes, which define what it permits, and an expiry time.
-Every node verifies tokens locally. A token can be revoked at any time.
+		Long: `A token gives a site, a script or a person limited access to a network, until it
+expires or is revoked.
 
-These commands require a token with the admin scope. On a node's machine, they
-use the token in the node's data directory. On other machines, set
-$` + credentials.TokenVar + ` to a file that contains a token.`,
+Run these commands on a member. On another machine, set $` + credentials.TokenVar + `
+to a file that contains a token with the scope admin.`,
 	}, newTokenNew(), newTokenList(), newTokenRevoke())
 }
 
@@ -44,21 +42,11 @@ func newTokenNew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "new --send CLUSTER | --collect CLUSTER | --read | --admin",
 		Short: "Create a token",
-		Long: `Create a token and print it on standard output. Usage instructions go to
-standard error. The token cannot be displayed again, so store it now.
-
-Give at least one scope:
-
-  --send CLUSTER      send files to the collectors of a cluster
-  --collect CLUSTER   run collectors of a cluster, and so receive its files
-  --read              read the status of all nodes, and view the web page
-  --admin             do everything except join the network as a member
-
-Scopes can be combined, and --send and --collect can be repeated. The cluster
-name '*' matches all clusters.`,
+		Long: `Create a token and print it. It cannot be displayed again, so store it now. Give
+at least one of the scopes --send, --collect, --read and --admin. You can combine
+them, and repeat --send and --collect.`,
 		Example: `  TOKEN=$(sudo bucket-relay token new --send files --expires 365d)
   (umask 077; sudo bucket-relay token new --collect files > client.token)
-  sudo bucket-relay token new --send '*' --collect files
   sudo bucket-relay token new --read --expires 12h`,
 	}
 	flags := cmd.Flags()
@@ -178,16 +166,8 @@ func newTokenList() *cobra.Command {
 		Use:   "ls",
 		Short: "List tokens",
 		Long: `List the network's tokens with their scopes, creator, expiry time and state, and
-the collectors that are registered with each. The state is valid, revoked, or
-expired. Collectors stay registered after their token has expired, but
-receive no files.
-
-SITES names the sites that used the token at their last contact. If no listed
-site uses a site's token, as with an unused invitation, the entry is the name in
-the token with "(no device)".
-
-The list omits tokens that expired more than 30 days ago, and the tokens that
-nodes keep in their data directories for local commands.`,
+the inboxes and sites that use them. "(no device)" marks a site's token that no
+site uses, such as an unused invitation.`,
 		Example: `  sudo bucket-relay token ls
   sudo bucket-relay token ls --json | jq -r '.tokens[] | select(.by == "token 5f3c9a1d20b7e466") | .id'`,
 	}, func(ctx context.Context, c *cli.Call) error {
@@ -254,19 +234,11 @@ func newTokenRevoke() *cobra.Command {
 		Use:        "revoke ID",
 		SuggestFor: []string{"rm", "remove", "delete"},
 		Short:      "Revoke a token",
-		Long: `Revoke the token with the given id. All nodes reject the token from then on and
-abort the requests that are using it. A node that is disconnected from the
-network does so when it reconnects.
+		Long: `Revoke a token on all nodes. Its inboxes receive no more files, and the files
+that are queued for them are kept. Tokens that were created with it stay valid;
+'bucket-relay token ls' shows the creator of each token.
 
-Collectors that are registered with the token receive no more files. They stay
-in the table, so the files that are queued for them are kept. The output shows
-the commands that remove these collectors.
-
-To lock out a site, use 'bucket-relay sites revoke', which finds all its tokens.
-
-Tokens that were created with the revoked token stay valid. 'bucket-relay token
-ls' shows the creator of each token. To lock out a holder of the network key,
-rotate the network key.`,
+To lock out a site, use 'bucket-relay sites revoke', which finds all its tokens.`,
 		Example:           `  sudo bucket-relay token revoke 5f3c9a1d20b7e466`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(tokenIDs)),

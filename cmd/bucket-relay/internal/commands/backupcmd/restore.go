@@ -83,20 +83,13 @@ func newRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE|- [--start]",
 		Short: "Make this machine the successor of a lost member",
-		Long: `Restore a backup to its original paths. The node then continues the lost
-member's network, and the sites reconnect by themselves. This machine needs the
-lost member's address.
-
-The command first checks for missing users, missing mounts and existing files,
-and changes nothing if it finds any. It keeps read-only files that have the
-saved content, such as a container's secrets. It warns if this machine lacks the
-advertised address. Restore only an archive that you trust, because it names the
-paths to write.
+		Long: `Restore a lost member from its backup. This machine needs that member's address,
+and the sites then reconnect by themselves. The command changes nothing if a
+user or a mount is missing, or if a file is in the way.
 
 If the network had other members, give --rejoin if one of them still exists, or
---alone if all are lost. Without --rejoin, the node starts a new generation of
-the network from the table of the backup. A member that returns later passes its
-revocations on, and is stuck until you run 'bucket-relay rejoin' there.`,
+--alone if all are lost. Restore only a backup that you trust, because it names
+the paths to write.`,
 		Example: `  sudo bucket-relay backup restore hub.tar.gz --start
   sudo bucket-relay backup restore hub.tar.gz --dry-run`,
 		Args:              cobra.ExactArgs(1),

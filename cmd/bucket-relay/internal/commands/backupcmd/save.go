@@ -31,10 +31,8 @@ func NewBackup() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "backup",
 		Short: "Back up a member, or recover a lost hub from its backup",
-		Long: `Save or restore everything that the successor of a lost member needs: the
-configuration, the network key, the table, the directories with their
-permissions, and the systemd units of each and fetch with their credentials.
-A backup has neither the files in outboxes and inboxes nor the history.`,
+		Long: `Save or restore a member's configuration, network key, table, directories and
+services. A backup has neither the history nor the files in outboxes and inboxes.`,
 	}, newSave(), newRestore())
 }
 
@@ -43,13 +41,8 @@ func newSave() *cobra.Command {
 		Use:   "save FILE|-",
 		Short: "Save everything that a successor needs",
 		Long: `Save a backup of the running member on this machine to FILE, or to standard
-output if FILE is -. FILE is replaced atomically. The member's address and data
-directory come from its configuration. Earlier backups are not included.
-On a network's only member, 'bucket-relay health' reports later changes.
-
-The archive is a secret, and is not encrypted. Anyone who can read it controls
-the network. The command therefore makes the file private, even if it is
-standard output, and rejects a file in an outbox or inbox.`,
+output if FILE is -. Keep the backup secret: it is not encrypted, and anyone who
+can read it controls the network.`,
 		Example: `  sudo bucket-relay backup save hub.tar.gz
   sudo bucket-relay backup save - | gpg --encrypt --recipient ops > hub.gpg`,
 		Args:              cobra.ExactArgs(1),

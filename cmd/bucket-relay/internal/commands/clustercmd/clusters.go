@@ -25,20 +25,10 @@ func NewClusters() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "clusters",
 		Short: "List the clusters, or change them",
-		Long: `List the clusters. A cluster is a named destination. Its first collector creates
-it with mode all. The mode defines how files are distributed among the
-cluster's collectors:
-
-  all   every collector receives every file
-  one   each file goes to one collector
-  key   files with the same routing key go to the same collector
-
-More than five workers of one invitation appear as one entry, unless you give
---wide. If any cluster has failover_after: never, a FAILOVER column shows that
-setting for every cluster of mode one or key. The JSON output always includes it.`,
+		Long: `List the clusters with their modes and inboxes. A cluster is a named
+destination. 'bucket-relay clusters set --help' explains the modes.`,
 		Example: `  sudo bucket-relay clusters
-  sudo bucket-relay clusters --json | jq '.clusters | keys'
-  sudo bucket-relay clusters set images --mode one`,
+  sudo bucket-relay clusters --json | jq '.clusters | keys'`,
 		Args:        cobra.NoArgs,
 		Annotations: map[string]string{cli.HasOwnAction: "yes"},
 	}
@@ -108,24 +98,17 @@ func newClusterSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set NAME",
 		Short: "Create a cluster or change its settings",
-		Long: `Create a cluster or change its settings. The mode defines how files are
-distributed among the cluster's inboxes:
+		Long: `Create a cluster or change its settings. Run the command on any member. The mode
+decides which inboxes receive a file:
 
-  all   every inbox receives every file; the default for a new cluster
-  one   each file goes to the first inbox that can receive it, however many files
-        wait there; inboxes with the option worker even out their backlogs
-  key   files with the same routing key go to the same inbox; --key
-        extracts the routing key from the file name
+  all   every inbox; the default for a new cluster
+  one   the first inbox that can receive it; workers even out their backlogs
+  key   the same inbox for all files with the same routing key; --key extracts
+        the routing key from the file name
 
-A file is in doubt if its inbox may have published it but sent no receipt. By
-default, it waits for its inbox, unless that inbox has the option processed or
-worker. It then goes to another inbox after 30s, flagged as a possible duplicate.
-In modes one and key, --failover-after sets that time for all inboxes.
-
-Settings that you omit keep their values. Run the command on any member, not on
-a site. The change applies to the whole network. Files that are already queued
-for an inbox stay with that inbox.`,
-		Example: `  sudo bucket-relay clusters set images --mode one --failover-after 1m
+Settings that you omit keep their values. Files that are already queued for an
+inbox stay with that inbox.`,
+		Example: `  sudo bucket-relay clusters set images --mode one
   sudo bucket-relay clusters set orders --mode key --key '^customer-(\d+)'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),
@@ -227,11 +210,8 @@ func newClusterRemove() *cobra.Command {
 		Use:     "rm NAME",
 		Aliases: []string{"remove"},
 		Short:   "Remove a cluster that has no inboxes",
-		Long: `Remove a cluster. The cluster must have no inboxes. Close each inbox on its
-machine with 'bucket-relay close'. If 'bucket-relay collectors' still lists an
-inbox, remove it with 'bucket-relay collectors rm'.
-
-Files that rules still route to the cluster wait in their outboxes.`,
+		Long: `Remove a cluster that has no inboxes. First close each inbox on its machine with
+'bucket-relay close'. Files for the cluster then wait in their outboxes.`,
 		Example:           `  sudo bucket-relay clusters rm images`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteClusters)),

@@ -23,25 +23,14 @@ func NewCollectors() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "collectors",
 		Short: "List the inboxes of all clusters, or remove one",
-		Long: `List the collectors in the node's table, each with the address at which
-senders reach it and its state. A collector is named by its cluster and its
-node, as in 'prices on shop-4', or by its id if the node's name is unknown.
---wide adds the ids. The states are:
+		Long: `List the network's inboxes, which the configuration calls collectors. An inbox
+is named by its cluster and its node, as in 'prices on shop-4'. The states are:
 
-  active            The collector accepts files.
+  active            The inbox accepts files.
   draining          It receives no new files; see 'bucket-relay drain'.
-  unreachable       The members have lost contact with its node. Its files wait
-                    or go to other collectors.
-  absent            It has missed three heartbeats, for the time that is shown.
-                    Its files wait until it returns or is removed.
-  separate program  It is not part of a node, as with bucket-relay for Node.js.
-
-For a collector on a site, the site's version, last contact, backlog, oldest
-file, token expiry and status follow. Up to 10 sites that only send are listed
-on standard error, worst first.
-
-With --json, each collector has the name of its node in node_name, and the field
-sites has the last reports of all sites.`,
+  unreachable       The members have lost contact with its node.
+  absent            It has missed three heartbeats. Its files wait.
+  separate program  It is not part of a node, as with bucket-relay for Node.js.`,
 		Example: `  sudo bucket-relay collectors
   sudo bucket-relay collectors --wide`,
 		Args:        cobra.NoArgs,
@@ -159,18 +148,11 @@ func NewDrain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain COLLECTOR [--undo]",
 		Short: "Stop routing new files to an inbox",
-		Long: `Stop routing new files to an inbox. Files that are already queued for it are
-still delivered. You can close the inbox when 'bucket-relay spools --all'
-shows no files queued for it. With 'acknowledge: processed', also wait until no
-file is delivered and not processed: senders send such files again after the
-collector is removed.
+		Long: `Stop routing new files to an inbox, until you run the command with --undo. Queued
+files are still delivered. A worker's unread files move to the other workers.
 
-If the inbox is a worker in mode one, its senders also move its unread files to
-the other workers. Wait until 'bucket-relay spools' on its node shows no
-unfinished files. The senders' queues may still list files that have moved.
-
-The collector stays in the state draining, even if its node restarts, until you
-run the command with --undo.
+Close the inbox when 'bucket-relay spools --all' shows no queued or unprocessed
+files for it. For a worker, check only 'bucket-relay spools' on its node.
 
 ` + cli.CollectorHelp,
 		Example: `  sudo bucket-relay drain files@b

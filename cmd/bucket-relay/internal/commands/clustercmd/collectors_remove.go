@@ -21,23 +21,12 @@ func newCollectorsRemove() *cobra.Command {
 		Use:     "rm COLLECTOR",
 		Aliases: []string{"remove"},
 		Short:   "Remove a collector permanently",
-		Long: `Remove a collector that will not return. First stop its node, or close its inbox
-there with 'bucket-relay close'. An open inbox registers again at once. The
-output reports this, and the JSON output has the field registered_again. To take
-an open inbox out of service, use 'bucket-relay drain'.
+		Long: `Remove an inbox that will not return. First stop its node, or close it there
+with 'bucket-relay close', because an open inbox registers again at once.
 
-The files that are queued for the collector are not lost. In a cluster of mode
-one or key, they go to other collectors. In a cluster of mode all, they stay in
-the collector's queue in each outbox, which 'bucket-relay queue ls' shows as
-stuck. They are delivered if a collector with the same id returns. Otherwise,
-redirect them with 'queue move' or discard them with 'queue drop'.
-
-The same applies to the files that senders retain until they are processed.
-They are sent again, flagged as possible duplicates.
-
-If another node is waiting to register the same id, such as a site whose
-data directory was wiped, that node gets the collector and its queued files. The
-output reports this, and the JSON output has the field handed_over_to.
+Its queued and retained files are not lost. In the modes one and key, they go to
+other inboxes. In mode all, they stay at their senders until you run
+'bucket-relay queue move' or 'bucket-relay queue drop'.
 
 ` + cli.CollectorHelp,
 		Example:           `  sudo bucket-relay collectors rm replies@a`,

@@ -21,30 +21,16 @@ func NewBucket() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bucket --spool DIR",
 		Short: "Collect lines into files, one file per time interval",
-		Long: `Read lines from standard input and write the lines of each time interval to one
+		Long: `Read lines from standard input, and write the lines of each time interval to one
 file in a directory, usually an outbox. No running node is required.
 
 Files are named <prefix><day>.<slot><suffix>. The day counts from 1970-01-01
-UTC. The slot is the time since midnight divided by --unit, rounded up. With a
-unit of 5s, a line read at 00:01:00 on 2026-11-26 goes to 20783.12.bucket. An
-interval without lines creates no file. Existing files are never overwritten: if
-the name is in use, as after a restart, ~2 is inserted before the suffix.
+UTC, and the slot is the time since midnight divided by --unit, rounded up. With
+a unit of 5s, a line read at 00:01:00 on 2026-11-26 goes to 20783.12.bucket.
 
-Each file appears complete and durable at the end of its interval, and each line
-ends with a newline. Until then, the lines are in a journal in the subdirectory
-.bucket/. After kill -9, the next run with the same --prefix recovers them. A
-power failure loses them.
-
-At the end of the input, the last file is written immediately. After SIGTERM,
-SIGHUP or SIGINT, the command first reads for up to one more second. If input is
-still arriving then, the rest is not written, and the exit code is 1. A further
-SIGTERM or SIGINT terminates the command immediately.
-
-If a file cannot be written, the command prints the error and retries. It stops
-reading when 64 MiB wait or the journal cannot be written, which blocks the
-writing program instead of dropping lines. Only lines longer than 16 MiB are
-skipped, and their numbers are printed. The exit code is 1 if a line was skipped
-or could not be written.`,
+A power failure loses the lines of the current interval. After kill -9, the next
+run with the same --prefix recovers them. Lines longer than 16 MiB are skipped.
+The exit code is 1 if a line was skipped or could not be written.`,
 		Example: `  date | bucket-relay bucket --unit 1m --spool /srv/A --suffix .txt
   tail -F app.log | bucket-relay bucket --spool /srv/A --unit 1s --prefix app-`,
 		Args: cobra.NoArgs,

@@ -25,25 +25,16 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote/sftp"
 )
 
-const eachHelp = `Run a command for each file that arrives in an inbox, or upload each file by S3
-or SFTP with --to, until a signal stops it. No running node is required.
+const eachHelp = `Run a command for each file that arrives in an inbox, or upload each file with
+--to, until a signal stops it. No running node is required.
 
-  bucket-relay each /srv/in -- import-order "{}"
-  bucket-relay each /srv/in --to s3://orders/incoming/
-  bucket-relay each /srv/in --results /srv/done -- ffmpeg -i "{}" "{result}.mp4"
+{} is the file's path. Without {}, the file is the command's standard input. No
+shell runs the command. It runs in an empty directory that is deleted afterwards,
+so use absolute paths. After a crash, it can run again for the same file.
 
-{} is replaced by the file's path. Without {}, the file is the command's standard
-input. No shell runs the command. Its environment has these variables:
-  RELAY_NAME                the file's name in the inbox
-  RELAY_SENDER              the site or member that sent the file, if it is known
-  RELAY_ATTEMPT             the number of the attempt, starting at 1
-  RELAY_FILE_ID             the same for all attempts and all copies of a file
-  RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file
-  RELAY_RESULTS             with --results, the directory for the results
-  RELAY_SLOT                from 1 to --parallel; no other running command has it
-
-The command has no terminal. Each attempt gets an empty directory as its current
-directory and $TMPDIR, which is deleted afterwards, so use absolute paths.
+With --results, the files that a successful command has written at {result} or in
+$RELAY_RESULTS are published. {result} ends in the input's name without its
+extension, and {result-dir} is its directory. --out publishes the standard output.
 
 The command's exit code decides what happens to the file:
   0         Success. The file is removed.
@@ -52,23 +43,17 @@ The command's exit code decides what happens to the file:
   126, 127  The command cannot run. All files wait until it can.
   other     Failure. The file is retried, and is a dead letter after --tries.
 
-With --results, every file that a successful command has written at {result} or
-in $RELAY_RESULTS is published. {result} ends in the input's name without its
-extension, and {result-dir} is its directory. With --out, the standard output is
-published under the input's name. An output is published once and whole. A
-success without output is a failure, unless the input is empty. After a crash,
-the command can run again for a file, so it should be safe to repeat.
-
-In an inbox with the option numbered, a file starts only after the earlier files
-are done. With --by-sender and --key, a file waits only for earlier files with
-the same sender and the same key.
+The command's environment has these variables:
+  RELAY_NAME                the file's name in the inbox
+  RELAY_SENDER              the site or member that sent the file, if it is known
+  RELAY_ATTEMPT             the number of the attempt, starting at 1
+  RELAY_FILE_ID             the same for all attempts and all copies of a file
+  RELAY_POSSIBLE_DUPLICATE  1 if another inbox may also have the file
+  RELAY_SLOT                from 1 to --parallel; no other running command has it
 
 ` + eachToHelp + `
 
-` + systemHelp + `
-
-The manual has the details in tasks/each.md and reference/each-and-fetch.md.
-The package installs it in /usr/share/doc/bucket-relay/manual.`
+` + systemHelp
 
 // NewEach returns the command each.
 func NewEach() *cobra.Command {
@@ -80,14 +65,7 @@ func NewEach() *cobra.Command {
 		Short: "Run a command for each file in an inbox, or upload it by S3 or SFTP",
 		Long:  eachHelp,
 		Example: `  sudo -u bucket-relay bucket-relay each /srv/B -- wc -c "{}"
-  sudo bucket-relay each /srv/B --start -- /usr/bin/wc -c "{}"
-  sudo bucket-relay each /srv/B --stop
-  sudo -u bucket-relay bucket-relay each /srv/B --out /srv/out -- tr a-z A-Z
-  sudo -u bucket-relay bucket-relay each /srv/B --results /srv/out --parallel 4 --timeout 10m -- sh -c 'gzip > "$RELAY_RESULTS/$RELAY_NAME.gz"'
-  sudo -u bucket-relay bucket-relay each /srv/B --key '^order-(\d+)' --parallel 8 -- cat
-  sudo -u bucket-relay bucket-relay each /srv/B --by-sender --parallel 8 -- cat
-  sudo bucket-relay each /srv/B --out /mnt/nas/in --share --start -- cat
-  sudo -u bucket-relay bucket-relay each /srv/B --to s3://orders/incoming/ --endpoint https://s3.example.com --parallel 16
+  sudo -u bucket-relay bucket-relay each /srv/B --results /srv/out -- sh -c 'gzip > "$RELAY_RESULTS/$RELAY_NAME.gz"'
   sudo bucket-relay each /srv/B --to sftp://acme@partner.example.com/drop --identity id_ed25519 --start`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (to.url != "" || asService.stop) && len(args) == 1 {

@@ -25,46 +25,24 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 )
 
-const fetchHelp = `Fetch the files in a directory of an SFTP server or an S3 bucket, and publish
-them in an outbox, until a signal stops it. No running node is required.
+const fetchHelp = `Fetch each new or changed file from an SFTP server or an S3 bucket into an outbox,
+once and whole, until a signal stops it. No running node is required.
 
   s3://BUCKET/PREFIX         uses the standard AWS variables and files
   sftp://USER@HOST:PORT/DIR  needs --identity or --password-file, and the
                              server's host key in --known-hosts
 
-Each version of a file is published once and whole, oldest first, even through
-crashes and broken connections. A version is a name with its size and
-modification time, or with its ETag. A name that is still in use in the outbox
-gets a number, as in a~2.json. The record of versions is in OUTBOX/.fetch.
-
-A file is fetched when two listings, --settle apart, show the same version. An
-upload that stalls for longer looks complete. If the partner writes NAME.done
-after each file, use --done-file .done instead. A name that begins with a dot is
-not fetched. Neither is a name that ends like an unfinished upload (.part, .tmp),
-unless a --match spells out that ending. System files such as Thumbs.db need a
---match of their own. Links are not followed, and the recycle bin and snapshots
-of a NAS are not entered. The output names each waiting file, with the reason.
+A file is fetched when two listings, --settle apart, show it unchanged. An upload
+that stalls for longer looks complete. If the partner writes NAME.done after each
+file, use --done-file .done instead. Hidden and temporary names are not fetched.
 
 The server is changed only with --delete or --move-to, and only after the file
-has left the outbox: not while it is queued or a dead letter. Over SFTP, a file
-without a done file must also be unchanged for --remove-after. If it grows, it is
-fetched again, and the partial delivery is reported. With --once, a later run
-removes the files that are not due yet.
-
-A mailbox server hands out each file once, so a finished download is kept through
-stops and crashes. A doubtful or interrupted download that cannot be repeated
-becomes a dead letter of the outbox; see 'bucket-relay dead ls'.
-
-While the server or the local disk fails, fetching pauses. A file that cannot be
-fetched is retried in each round and holds up no other, unless --ordered is set.
-'bucket-relay spools' shows both, and a fetcher that has stopped. If it has
-stopped for good, run it once more with --retire. For runs from cron, add --every
-to --once, and the node reports when two runs are missing.
+has left the outbox. If a server removes each file that is read, an interrupted
+download becomes a dead letter; see 'bucket-relay dead ls'.
 
 ` + serviceHelp + `
 
 Exit codes, of which 3 occurs only with --once, --dry-run and --skip-existing:
-
   0  Success, even if there was no new file.
   1  The server or the outbox has failed, or a signal has cut the run short.
   2  The command line is invalid.
@@ -95,10 +73,7 @@ func NewFetch() *cobra.Command {
 		Short: "Fetch files from an SFTP server or S3 bucket into an outbox",
 		Long:  fetchHelp,
 		Example: `  bucket-relay fetch s3://orders/incoming/ --out /srv/out --match '*.json' --dry-run
-  bucket-relay fetch s3://orders/incoming/ --out /srv/out --skip-existing
-  bucket-relay fetch s3://orders/incoming/ --out /srv/out --every '0 6-18 * * MON-FRI Europe/Paris'
   bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --known-hosts hosts --delete
-  bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --once --move-to done
   sudo bucket-relay fetch sftp://acme@partner.example.com/out --out /srv/out --identity id_ed25519 --start`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,

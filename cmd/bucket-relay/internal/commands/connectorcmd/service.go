@@ -23,11 +23,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
 )
 
-const serviceHelp = `With sudo and --start, the command line becomes a systemd service that runs as
-the node's user. It gets private copies of the credentials, and its sandbox is
-opened for the paths and devices that the command line names. Nothing changes
-unless a check as that service succeeds. Repeat the whole command to change the
-service, and use --stop in place of --start to remove it.`
+const serviceHelp = `With sudo and --start, the command line becomes a systemd service. Repeat the
+whole command to change the service, and use --stop to remove it.`
 
 // checkFlag makes the command test its arguments and exit. --start passes it to the trial of the service.
 const checkFlag = "check-service"

@@ -21,45 +21,21 @@ import (
 )
 
 const workHelp = `Join a pool, and run a command for each of its jobs. A worker needs no root, no
-configuration, no open port and no lasting disk. Any number of workers can use
-one invitation from 'bucket-relay invite NAME --work CLUSTER'. Give it as a file,
-or in $` + invitationVariable + `.
+configuration and no open port. Any number of workers can use one invitation from
+'bucket-relay invite NAME --work CLUSTER', as a file or in $` + invitationVariable + `.
+On a member, --from replaces the invitation, and makes a stage of a pipeline.
 
-On a member, --from takes the place of the invitation, and makes the command a
-stage of a pipeline. The same line on another member adds a worker. To insert a
-stage, start it, and repeat its predecessor's line with the new --to on each of
-its members. Without --start, first end the former process. To remove a stage,
-give its predecessor another --to, and stop the stage when it has no jobs left.
-'bucket-relay jobs --all' shows all stages.
+{} is the path of the job's file. The files that the command writes at {result}
+go to --to, or to the invitation's --send. A command that prints its result needs
+--stdout. Each attempt runs in an empty directory, so use absolute paths.
+'bucket-relay each --help' has the command's variables and exit codes.
 
-{} is replaced by the path of the job's file. Every file that the command writes
-at {result} or in $RELAY_RESULTS goes to --to, or to the invitation's --send. A
-command that prints its result needs --stdout. {result-dir}, the variables and
-the exit codes are the same as for 'bucket-relay each'. Each attempt runs in an
-empty directory, which is deleted afterwards, so use absolute paths.
+The sender keeps each file until its results have arrived, so you may kill a
+worker at any time. On the sender, 'bucket-relay wait' waits for the jobs, and
+'bucket-relay dead ls' lists the failed jobs. A worker that stops with
+unsent results keeps its directory for the next worker, and exits with 3.
 
-The sender keeps each file until its results have arrived, so a worker may be
-killed at any time. Its jobs then run again elsewhere. On the sender,
-'bucket-relay wait' waits for a batch, and 'bucket-relay dead ls' lists the
-failed jobs. A member also gets their error texts, and a site gets them only
-with --send-errors.
-
-If you correct a file in a copied directory, its new results replace the old
-ones, and its failed job ends. If you delete or rename the file, its results
-and its failed job stay.
-
-After SIGTERM, SIGHUP or Ctrl-C, running jobs have --grace to finish. The worker
-sends their results, leaves the pool and removes its directory. A further SIGTERM
-or Ctrl-C ends these waits. If results are still unsent, the worker keeps its
-directory and exits with 3. The next worker that starts there takes it over, as
-after a kill.
-
-With sudo and --start, the command line becomes a systemd service that runs as
-the user bucket-relay, also after a reboot. It needs no init or join. It gets a
-private copy of the invitation, and its sandbox is opened for the paths and
-devices that the command line names. Nothing changes unless a check as that
-service succeeds. Each pool has one service. Repeat the whole command to change
-it, and use --stop in place of --start to remove it with its directory.`
+` + serviceHelp
 
 const (
 	invitationVariable = "BUCKET_RELAY_INVITATION"
@@ -87,12 +63,8 @@ func NewWork(version string) *cobra.Command {
 		Short: "Join a pool as a worker, and run a command for each job",
 		Long:  workHelp,
 		Example: `  bucket-relay work farm.invite -- ffmpeg -i "{}" "{result}.mp4"
-  bucket-relay work farm.invite --parallel 4 --idle-exit 10m -- tesseract "{}" "{result}"
-  bucket-relay work logs.invite --stdout --empty drop -- sed -n /ERROR/p
   sudo bucket-relay work farm.invite --grace 5m --start -- ffmpeg -i "{}" "{result}.mp4"
-  sudo bucket-relay work farm.invite --stop
-  sudo bucket-relay work --from orders --to checked --start -- cp "{}" "{result}.json"
-  sudo bucket-relay work --from orders --stop`,
+  sudo bucket-relay work --from orders --to checked --start -- cp "{}" "{result}.json"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if o.asService.stop && cmd.ArgsLenAtDash() < 0 && len(args) <= 1 {
 				return nil

@@ -21,36 +21,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-const historyHelp = `List the deliveries that all nodes have recorded, oldest first, with time, name,
-size, SHA-256, sender and inbox. A file has one line for each inbox that
-has published it, except for a worker from which it was withdrawn. The sender
-is the caller that authenticated. Earlier hops are shown as the sender states
-them.
-
-An inbox is named by its cluster and the receiving node. --to selects that
-node by name or pattern, or an inbox as CLUSTER@NODE or by id. Sites are then
-queried only with --site or --all-sites.
-
-If the inbox has 'acknowledge: processed', the outcome follows the name. Its
-time is when the sender learned it. Only the sender records the outcome, so
---outcome queries all sites, or with more than 10 those in --site or --all-sites.
+const historyHelp = `List the deliveries that the nodes have recorded, oldest first, with time, name,
+size, SHA-256, sender and inbox. Use --excel for a spreadsheet, --csv for a
+script, and --json for the exact names.
 
 ` + cli.TimeHelp + `
 
-The settings history_size and history_keep limit each node's history. The
-command names on standard error each node whose history does not cover the
-period or that did not respond, and each period that a power cut or a failed
-disk may have left incomplete. The exit code is then 1.
-A node that has left the network gets only a note.
-
-Members record all deliveries to and from members. A delivery to a site from
-any other sender is listed only if that site is queried. If more than 10 sites
-collect, they are queried only with --site or --all-sites, because their links
-may be metered. With --cluster, only the sites of that cluster count.
-
-Use --excel for a spreadsheet and --csv for a script. In both, a name that a
-spreadsheet would take for a formula, a number or a date gets a leading
-apostrophe. Use --json for the exact names.`
+The exit code is 1 if the list may be incomplete, and standard error says why.
+For example, a node did not respond, or its history does not cover the period.`
 
 // historyFlags is the command line of history.
 type historyFlags struct {
@@ -69,9 +47,7 @@ func NewHistory() *cobra.Command {
 		Long:  historyHelp,
 		Example: `  sudo bucket-relay history --since 24h --match '*.txt'
   sudo bucket-relay history --since 2026-07-01 --until 2026-08-01 --excel > july.csv
-  sudo bucket-relay history --to b --since 7d
-  sudo bucket-relay history --outcome failed --since 24h
-  sudo bucket-relay history --cluster files --json | jq '.deliveries | length'`,
+  sudo bucket-relay history --to b --since 7d`,
 	}
 	o.period = cli.PeriodFlags(cmd, "delivered")
 	cmd.Flags().StringVar(&o.selected.Match, "match", "", "select files whose names match this `pattern`, such as '*.csv'")

@@ -29,51 +29,21 @@ func NewTrace() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trace NAME",
 		Short: "Show where a file is and how it got there",
-		Long: `Query all nodes for the history of a file: when it was queued, which inboxes
-received it and under which names, what it is waiting for, or why it became a
-dead letter.
+		Long: `Show what has happened to a file on all nodes: when it was queued, which inboxes
+have received it, what it is waiting for, or why it has failed.
 
-NAME is the file's name with its subdirectories, such as 2026/order-17.json, or a
-file id from a log or 'bucket-relay dead ls'. If no file has exactly that name,
-order-17.json is searched for in all subdirectories. A pattern such as 'order-*'
-always searches them. If an inbox renamed the file because its name was in
-use, trace the new name to follow the file further. The same applies to the
-results of 'bucket-relay each --results', which a step names.
+NAME is a file name such as 2026/order-17.json, a pattern such as 'order-*', or a
+file id. A path that begins with / or ./ also shows why an entry is left out.
+To follow a renamed file or a result further, trace its new name.
 
-An absolute path, or a path that begins with ./, names one entry of an outbox, a
-copied directory or an inbox. If an entry is left out, for example because it is
-hidden or excluded, its name or path shows the reason.
+With several sites, give --site for a file that has not left a site, or that went
+from one site to another. Old files may be missing from the history.
 
-Current states are read from the outboxes and inboxes. Past events come from
-each node's history, whose size is limited by the setting history_size, so old
-files may be missing. If the file is not found, the command shows how far back
-each node's history reaches. It also lists the nodes that did not respond.
-
-If the inbox has 'acknowledge: processed', the sender also reports whether
-the file was processed, has failed or was discarded. The time of that step is
-when the sender learned it. A site shows these steps even while it is offline.
-
-A large history is searched in parts, newest first, until the file is found. If
-older parts remain, the first line says how to continue with --before.
-
-For a file with several inboxes, the first line says how many have it and
-which lack it or have not processed it. If it goes to several sites, they are not
-queried. With more than 10 inboxes, the table has only the first of those.
---wide prints all names and steps, and the ids of the inboxes.
-
-A site with a tunnel is queried if it is the only site, or if an event names it.
-With several sites, use --site for a file that has not left a site, or that went
-from one site to another. A second table, on standard error, has the last reports
-of up to 10 sites that the trace involves, worst first. 'bucket-relay sites
---help' explains its columns.
-
-As with grep, the exit code is 0 if the file was found, 1 if it was not found,
-and 2 if the search failed. A file that has failed counts as found. To see where
-a file would be sent, use 'bucket-relay route'.`,
+The exit code is 0 if the file was found, even as a failed file, 1 if it was not
+found, and 2 if the search has failed.`,
 		Example: `  sudo bucket-relay trace hello.txt
   sudo bucket-relay trace 'hello*'
-  sudo bucket-relay trace /srv/A/hello.txt
-  sudo bucket-relay trace hello.txt --json | jq -r '.steps[-1].node'`,
+  sudo bucket-relay trace /srv/A/hello.txt`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

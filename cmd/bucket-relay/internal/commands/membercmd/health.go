@@ -24,20 +24,12 @@ func NewHealth() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "health",
 		Short: "Show the network: its members and problems",
-		Long: `Show the health of the network as the leader sees it. For each node, the table
-shows whether it is alive, whether it is a voter, when it last responded to the
-leader, and how many log entries it is behind (LAG). Below the table are the
-number of nodes that can fail before the quorum is lost, and the problems of all
-nodes, the network and its sites, as on the web page. The workers that are
-behind, failing or stopped follow with their unfinished files. The command names
-each member that did not respond, and waits up to 4 s for it.
+		Long: `Show the members, how many of them can fail, and the problems of all nodes and
+sites. LAG is the number of log entries that a member is behind the leader.
 
-Without a quorum, the table of inboxes cannot change, but nodes continue to
-deliver files with their last copy of it.
-
-The exit code is 1 if the network is not healthy: it has no leader, a member is
-down, or a warning or critical problem is about the members. To check for all
-problems, use "bucket-relay status --check --all".`,
+The exit code is 1 if the network has no leader, a member is down, or a warning
+or critical problem is about the members. To check for all problems, use
+'bucket-relay status --check --all'.`,
 		Example: `  sudo bucket-relay health
   sudo bucket-relay health --json | jq .failure_tolerance`,
 	}, func(ctx context.Context, c *cli.Call) error {

@@ -23,8 +23,8 @@ func NewLeader() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "leader",
 		Short: "Manage the network's leader",
-		Long: `Manage the network's leader. The leader is the voter that coordinates changes to
-the table of collectors. File delivery does not depend on which node leads.`,
+		Long: `Manage the network's leader, which coordinates changes to the table of inboxes.
+File delivery does not depend on which node leads.`,
 	}, newLeaderTransfer())
 }
 
@@ -32,12 +32,8 @@ func newLeaderTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer [--to NODE]",
 		Short: "Transfer the leadership to another voter",
-		Long: `Transfer the leadership to another voter, and print the new leader. Without
---to, the most up-to-date voter is chosen. Changes to the table of collectors
-are delayed briefly during the transfer. File delivery is not affected.
-
-Use this command to move the leadership away from a busy machine. You do not
-need it before you stop the leader, which transfers the leadership by itself.`,
+		Long: `Transfer the leadership to another voter, and print the new leader. You do not
+need this before you stop the leader, which transfers the leadership by itself.`,
 		Example: `  sudo bucket-relay leader transfer
   sudo bucket-relay leader transfer --to n2`,
 	}

@@ -22,31 +22,15 @@ func NewLeave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Make a node leave its network permanently",
-		Long: `Make the queried node leave its network permanently, and wait until it has
-stopped. If it is started again, it joins as a new node with a new id, so disable
-its service too. To stop a node temporarily, stop its process instead; it then
-remains a member.
+		Long: `Make a node leave its network permanently, and stop. Disable its service too, or
+it joins again as a new node with a new id.
 
-The node's collectors are removed from the table. In clusters of mode one or
-key, the files that other nodes have queued for them go to other collectors. In
-mode all, these files stay in stuck queues until the collector's id returns or
-you move or drop them; see 'bucket-relay queue --help'. To avoid this, run
-'bucket-relay drain' for each collector first, and wait until its queues are
-empty.
+The node's inboxes are removed from the network. First run 'bucket-relay drain'
+for each, and let its consumer finish. Otherwise files can stay queued at their
+senders, or be processed twice.
 
-No file is deleted from the node's outboxes and inboxes. Undelivered files stay
-in an outbox until a node is started with that outbox again. The command
-therefore fails while an outbox holds files, unless you give --force. That
-includes the files that an outbox retains until they are processed.
-
-The command names the unfinished files and dead letters that stay in the node's
-inboxes, and says how to rescue them. They need --force only in an inbox with
-the option worker, and only if no other node retains them, as with the files
-from curl or 'bucket-relay send'.
-
-If a collector of the node has 'acknowledge: processed', let its consumer empty
-the inbox first. Senders treat unprocessed files as undelivered when their
-collector leaves, so these files may be processed twice.`,
+No file is deleted. The command fails while an outbox holds files, or a worker
+has the only copy of a file. With --force, such files stay on this machine.`,
 		Example: `  sudo bucket-relay leave
   sudo bucket-relay leave --addr n3 --force`,
 	}

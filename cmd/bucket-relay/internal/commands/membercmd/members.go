@@ -23,22 +23,14 @@ func NewMembers() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "members",
 		Short: "List the members and the sites of the network",
-		Long: `List the members of the network, as the queried node sees them through gossip.
+		Long: `List the members with their state and role, and then the sites. A member is alive,
+suspect (not responding at the moment), down or left. The output also names the
+nodes that were refused membership, with the reasons. The roles are:
 
-STATE is alive, suspect (not responding at the moment), down or left. For a
-member that is down, --json has failed, or left if it was stopped.
-
-ROLE is one of:
-  leader     the voter that coordinates changes to the table of collectors
+  leader     the voter that coordinates changes to the table of inboxes
   voter      votes on changes to the table
-  nonvoter   is about to become a voter
-  follower   keeps a copy of the table without voting
-
-The sites follow in a second table.
-'bucket-relay sites --help' explains its columns.
-
-If the queried node has not joined a network or is not ready, the reason appears
-below the list. So do the nodes that were refused membership, with the reasons.`,
+  nonvoter   stands by to become a voter
+  follower   keeps a copy of the table without voting`,
 		Example: `  sudo bucket-relay members
   sudo bucket-relay members --json | jq -r '.members[] | select(.state != "alive") | .name'`,
 	}, func(ctx context.Context, c *cli.Call) error {
@@ -125,25 +117,14 @@ func NewRemove() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a member that is down permanently",
-		Long: `Remove a node that will not return, and its inboxes, from the network. NODE
-is a name or a node id. To remove a running node, use
-'bucket-relay leave --addr ADDRESS' instead. To remove a site, use
-'bucket-relay sites rm'.
+		Long: `Remove a member that will not return, and its inboxes. NODE is a name or a node
+id. For a running member, use 'bucket-relay leave', and for a site
+'bucket-relay sites rm'. To keep the inboxes, start a new node with its name
+instead, because no later file is queued for them.
 
-The files that are queued for the node's inboxes are not lost. They go to
-other inboxes of the cluster, or stay in queues that 'bucket-relay queue ls'
-shows as stuck on each sender. 'bucket-relay sites --problems' lists the sites
-with such a queue. See 'bucket-relay collectors rm --help'.
-
+Files that are already queued are kept; see 'bucket-relay collectors rm --help'.
 Unfinished files and dead letters in these inboxes may be lost, unless their
-senders retain them.
-
-No later file is queued for these inboxes, so a node that returns has a gap.
-To keep its inboxes, start a new node with its name instead.
-
-The removal is rejected if the remaining voters would have no quorum. After
-network.dead_after (72 hours), the network removes an unreachable member by
-itself only if it has no inbox and adds no failure tolerance.`,
+senders retain them.`,
 		Example:           `  sudo bucket-relay remove n3`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteMembers)),

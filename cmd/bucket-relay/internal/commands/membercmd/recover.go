@@ -25,29 +25,18 @@ func NewRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover [--data-dir DIR] [--yes]",
 		Short: "Recover a network that has permanently lost its quorum",
-		Long: `Make a stopped node the only voter of its network. Use this command only if a
-majority of the voters is permanently lost. If they may return, wait for them:
-files are still delivered without a quorum, and only changes to the table of
-collectors are blocked.
+		Long: `Make a stopped member the only voter of its network. Use this command only if a
+majority of the voters is permanently lost. If they may return, wait for them,
+because files are still delivered without a quorum.
 
-  1. Stop the remaining members.
-  2. Run this command with --yes on one of them, and start that node. It starts
-     a new generation of the network, and is its leader.
-  3. Start the other members. Each asks you to run 'bucket-relay rejoin'. So
-     does a lost member that returns later.
+  1. Stop the remaining members, and run this command without --yes on each.
+     Choose the member with the highest generation, then term, then index.
+  2. Run the command with --yes on that member, and start it.
+  3. Start the other members, and run 'bucket-relay rejoin' on each.
 
-'rejoin' keeps a member's revocations, and lists the other changes that the
-chosen node had not received. To lose the fewest, choose the node with the
-highest generation, then term, then index. Without --yes, the command prints
-them and changes nothing. Outboxes and inboxes keep their files.
-
-The chosen node may not know the newest sites. If the network has sites, each
-member therefore holds its files of mode all for about a minute, and then until
-every site that has reported is adopted. 'bucket-relay status' names such sites.
-
-The command fails if the node is running. Unless you give --force, it also fails
-if another voter or standby voter responds, or if a node at its address rejects
-the token in the data directory. That token lasts about a month.`,
+Outboxes and inboxes keep their files. If the network has sites, files of mode
+all wait for about a minute, and then until every site that has reported is
+adopted. 'bucket-relay status' names such sites.`,
 		Example: `  sudo bucket-relay recover
   sudo bucket-relay recover --yes`,
 	}

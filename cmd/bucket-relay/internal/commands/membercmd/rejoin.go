@@ -22,17 +22,12 @@ func NewRejoin() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rejoin",
 		Short: "Make a member join the newer generation of its network",
-		Long: `Each 'backup restore', 'recover' and 'sites adopt' that discards the raft log
-starts a new generation of the network. A member that returns afterwards is
-stuck: it serves no sites and sends no files, because its table is outdated.
+		Long: `Bring a running member back into a network that was restored or recovered without
+it. Until then, the member sends no files, because its table is outdated.
 
-Run this command on that member while it runs. The member discards its raft log
-and takes the newer table. It keeps its outboxes, its inboxes and their files.
-Its revocations stay in force. The command lists everything else that only the
-member's table has, so that you can repeat those changes.
-
-To continue from this member's table instead, stop all members and run
-'bucket-relay recover' on this one. The other members must then rejoin.`,
+The member takes the newer table, and keeps its files and its revocations. The
+command lists the other changes that only this member had, so that you can
+repeat them.`,
 		Example: `  sudo bucket-relay rejoin
   sudo bucket-relay rejoin --dry-run`,
 	}

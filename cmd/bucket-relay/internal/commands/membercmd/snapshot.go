@@ -25,10 +25,8 @@ func NewSnapshot() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "snapshot",
 		Short: "Save, restore or inspect the network's state",
-		Long: `Save, restore or inspect a snapshot of the network's replicated state: the
-network id, clusters, collectors, nodes and token records. The token records
-cannot be used to gain access. A snapshot does not contain the files in outboxes
-and inboxes.`,
+		Long: `Save, restore or inspect a snapshot of the network's clusters, inboxes, nodes and
+token records. A snapshot contains no files, and gives no access.`,
 	}, newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
 }
 
@@ -37,11 +35,7 @@ func newSnapshotSave() *cobra.Command {
 		Use:   "save FILE|-",
 		Short: "Save the network's state to a file",
 		Long: `Save a snapshot of the network's current state to FILE, or to standard output if
-FILE is -. You can query any node. The snapshot includes every change that was
-acknowledged before the command started.
-
-The snapshot is verified before it is written. FILE is replaced atomically and
-synced to disk, so it never holds a partial snapshot.`,
+FILE is -. To prepare for the loss of a member, use 'bucket-relay backup save'.`,
 		Example: `  sudo bucket-relay snapshot save network.snap
   sudo bucket-relay snapshot save - | gzip > network.snap.gz`,
 		Args:              cobra.ExactArgs(1),
@@ -75,20 +69,11 @@ func newSnapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE|-",
 		Short: "Restore the network's state from a snapshot",
-		Long: `Replace the network's clusters, collectors and nodes with the contents of a
-snapshot. If FILE is -, the snapshot is read from standard input.
+		Long: `Replace the network's clusters, inboxes and nodes with those of a snapshot. The
+inboxes that are registered now are kept, because files may be queued for them.
 
-Collectors that are currently registered are kept, because files may be queued
-for them. Use 'bucket-relay collectors rm' for collectors that will not return.
-
-The snapshot is verified before it is sent to the node. A snapshot of another
-network is rejected unless you give --force, in which case this network
-continues with the other network's state. It keeps its own id, so the sites of
-the other network still reject it. To replace the only member of a network, use
-'bucket-relay sites adopt --snapshot FILE' instead. If the other network has
-sites, the leader holds its files of mode all as it does after that command.
-
-The command waits up to 10 seconds for a leader, for example after a restart.`,
+To replace the only member of a network, use
+'bucket-relay sites adopt --snapshot FILE' instead.`,
 		Example: `  sudo bucket-relay snapshot inspect network.snap
   sudo bucket-relay snapshot restore network.snap`,
 		Args:              cobra.ExactArgs(1),
@@ -111,9 +96,7 @@ func newSnapshotInspect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Show the contents of a snapshot",
-		Long: `Verify a snapshot's checksum and show its contents: the network id, the revision
-of the table, and the clusters, collectors, nodes and tokens. If FILE is -,
-the snapshot is read from standard input. No running node is required.`,
+		Long: `Verify a snapshot's checksum and show its contents. No running node is required.`,
 		Example: `  sudo bucket-relay snapshot inspect network.snap
   gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
 		Args:              cobra.ExactArgs(1),

@@ -15,50 +15,25 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 )
 
-const benchHelp = `Measure how fast files move through a relay on this machine, and compare the
-result with the limit: the fastest equally durable copy within one process
-(create, write, sync, rename, sync the directory, remove the source).
-
-The relay consists of two nodes with default settings, an uploader and a
-collector, that are connected over HTTP on loopback. Each run measures both the
-limit and the relay, in alternating order, and then verifies every file byte for
-byte. RATIO is the relay's speed as a fraction of the limit. The table shows the
-median ratio of all runs, followed by the lowest and the highest.
-
-The small and medium workloads also report a floor: the local copy plus the
-relay's claims and checksums, without the network and the collector's ledger.
+const benchHelp = `Measure how fast files move from an outbox to an inbox on this machine. RATIO is
+that speed as a fraction of the limit, which is the fastest equally durable local
+copy. The table has the median of all runs, then the lowest and the highest.
 
 Workloads:
   small     10,000 files of 1 KiB
   medium    10,000 files of 100 KiB
   large     one file of 2 GiB
-  latency   400 files of 1 KiB, one every 50 ms; measures the time from the
-            rename into the outbox until the file is visible in the inbox
-  queue     200,000 files of 1 KiB that are in the outbox before the uploader
-            starts; compared with the rate of small, which is also measured
-  backlog   like queue, with 1,000,000 files; measured only on request, and only
-            in the last run
+  latency   400 files of 1 KiB, one every 50 ms
+  queue     200,000 files of 1 KiB that wait before the sender starts
+  backlog   like queue, with 1,000,000 files
   ordered, ordered-backlog
-            like small and backlog, from an outbox with 'ordered: true'; compared
-            with the rate of small, and measured only on request
+            like small and backlog, from an ordered outbox
   processed, processed-each
-            like small, with 'acknowledge: processed' and a consumer that renames
-            the files, or with 2,000 files and 'each'; compared with a relay
-            without that setting, and measured only on request
-  retained  like processed, with 100,000 files and without a consumer; shows the
-            memory that retained files need
+            like small, with a consumer that renames the files, or with 'each'
+  retained  like processed, with 100,000 files and without a consumer
 
-The default workloads take about ten minutes, or longer on a slow disk. The
-backlog takes about ten more. --quick takes a minute and gives rough figures.
-If a workload fails, the others continue, and the exit code is 1.
-
-Source files are created and synced before the clock starts. All files are kept
-in a directory bucket-relay-bench.* under --dir, which is removed at the end.
-After SIGINT or SIGTERM, the command cleans up and exits with code 1.
-
-Some virtual machines have a root file system without a journal, which creates
-files slowly for a minute after many were deleted. To avoid this, use --ext4 or
---xfs, which mount a journaled image under --dir on a loop device.`
+The default workloads take about ten minutes, and --quick takes one. The files
+are removed at the end. The exit code is 1 if a workload fails.`
 
 // benchFlags is the command line of bench.
 type benchFlags struct {
@@ -78,8 +53,7 @@ func NewBench(version string) *cobra.Command {
 		Long:  benchHelp,
 		Example: `  bucket-relay bench --quick
   bucket-relay bench --dir /var/tmp --workload small --scale 0.01 --runs 1
-  bucket-relay bench --workload small,large --key
-  sudo bucket-relay bench --dir /var/tmp --ext4 8GiB --markdown`,
+  bucket-relay bench --workload small,large --key`,
 	}
 	self, _ := os.Executable() // on failure, the benchmark reports the missing binary
 	o.cfg = bench.Config{Binary: self, Version: version}

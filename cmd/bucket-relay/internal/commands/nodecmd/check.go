@@ -20,32 +20,13 @@ func NewCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [--config FILE]",
 		Short: "Validate a configuration",
-		Long: `Validate a configuration and run the routing tests that it contains. Every error
-is reported with its position and a suggested fix. The exit code is 2 if there
-is an error or a test fails.
+		Long: `Validate a configuration and run its routing tests. Every error is reported with
+its position and a suggested fix. The exit code is then 2.
 
-Problems that are specific to this machine are reported as warnings: files and
-directories that the node's user cannot access, and ports that another program
-uses. The ports of a running node are not reported. With such a problem, the
-last line does not call the file valid. The exit code is still 0, because the
-file may be meant for another machine; --json counts them as "obstacles".
-
-When root runs the check on Linux, it tests the permissions of the user that
-owns data_dir, with the groups of the systemd service. Use --user to test
-another user. If the service runs this configuration, the check also reports
-the directories that its sandbox hides or makes read-only, and the disks and
-shares without which systemd could not start it.
-
-The default for --config is the file that 'init' or 'join' has written.
-
-On a site with the setting managed, the check also lists the outboxes and
-inboxes that the site derives from its token.
-
-Environment variables override the file, as they do for 'start', so run both
-commands in the same environment. The check leaves nothing behind. It tests
-each outbox, archive and inbox as the node does, with hidden temporary files.`,
+Problems of this machine, such as a directory that the node's user cannot access
+or a port in use, are warnings. The exit code is still 0, because the file may be
+meant for another machine; --json counts them as "obstacles".`,
 		Example: `  sudo bucket-relay check
-  sudo bucket-relay check --user bucket-relay
   bucket-relay check --config relay.yaml`,
 	}
 	path := cli.ConfigFlag(cmd)

@@ -29,20 +29,13 @@ func NewConfirm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "confirm DIRECTORY",
 		Short: "Accept a new disk, or the lost record of a copied directory",
-		Long: `Let the node use DIRECTORY, although it is no longer on the same disk or volume
-and lacks its .relay directory. The node waits in that case, because the right
-disk may only be late. It continues within seconds of this command.
+		Long: `Let the node use DIRECTORY, although it is on another disk and lacks its .relay
+directory. The node waits in that case, because the right disk may only be late.
+Unsent and unread files stay on the previous disk, and an inbox may publish a
+file again.
 
-Unsent and unread files stay on the previous disk. An inbox may publish a file
-again if its sender has no receipt.
-
-For an outbox that is in use, the command ends the report of files that its
-mount hides. It neither sends nor removes those files.
-
-A copied directory waits if it has lost the record of its sent and skipped
-files, or if it is unclear which record applies to it. Answer with
---skip-existing, --since or --yes. Files that are sent again have no duplicate
-flag. If the directory has its record, the command changes nothing and succeeds.`,
+A copied directory waits if it has lost the record of its sent files. Choose what
+it sends with --yes, --since or --skip-existing.`,
 		Example: `  sudo bucket-relay confirm /srv/B
   sudo bucket-relay confirm /srv/exports --since 2d`,
 		Args: cobra.ExactArgs(1),

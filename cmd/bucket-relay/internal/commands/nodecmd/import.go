@@ -22,24 +22,14 @@ func NewImport() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE.js…",
 		Short: "Convert configurations of bucket-relay for Node.js",
-		Long: `Convert the JavaScript configuration files of bucket-relay for Node.js to one
-YAML configuration. Give the files of all programs that run on one machine:
-uploaders, collectors, and the network server or static network.
+		Long: `Convert the configuration files of bucket-relay for Node.js to one YAML
+configuration. Give the files of all programs that run on one machine. The
+command needs Node.js, and executes the files with any side effects. A static
+network becomes the file ` + importer.StaticFile + `, next to the --out file.
 
-The configuration goes to standard output, or to the file given with --out.
-Standard error lists the settings that were omitted or need your attention. A
-static network becomes a separate file, ` + importer.StaticFile + `, next to the --out file.
-
-The command requires Node.js. It executes the files, including any side effects
-that they have when they are loaded.
-
-The filter and nexthop functions are converted to rules that route every file
-name in the same way. The functions' results for the files in the outbox and for
-some generated names become tests in the new configuration.
-
-A value that cannot be converted exactly becomes a placeholder that states the
-reason, and the exit code is 1. 'bucket-relay check' and 'bucket-relay start'
-reject the configuration until you replace the placeholder.`,
+Standard error lists the settings that need your attention. A value that cannot
+be converted exactly becomes a placeholder, which you must replace. The exit code
+is then 1.`,
 		Example: `  bucket-relay import uploader.js collector.js --out relay.yaml
   bucket-relay check --config relay.yaml`,
 		Args:              cobra.MinimumNArgs(1),

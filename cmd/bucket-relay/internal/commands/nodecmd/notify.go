@@ -36,12 +36,9 @@ func newNotifyTest() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "test",
 		Short: "Send a test message to each webhook",
-		Long: `Send a test message to each webhook in a configuration, from this process. The
-node need not be running. The exit code is 1 if a webhook does not accept the
-message. Webhooks are named by position, because their URLs are secrets.
-
-The start of each response is shown. Read it, because some services reject a
-message with status 200 and an error in the body.`,
+		Long: `Send a test message to each webhook in the configuration. The exit code is 1 if a
+webhook does not accept it. Read the responses, because some services reject a
+message with status 200.`,
 		Example: `  sudo bucket-relay notify test`,
 	}
 	path := cli.ConfigPathFlag(cmd, "configuration file", false)

@@ -23,28 +23,12 @@ func NewReload() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reload",
 		Short: "Reload a node's configuration",
-		Long: `Make a running node read its configuration file again and apply the changes. The
-command lists the settings that changed and the settings that need a restart.
-'bucket-relay status' also lists the latter until the node is restarted.
+		Long: `Make a running node read its configuration file again. The command lists the
+changed settings, and the settings that need a restart. It asks before it
+removes a network key that is in use.
 
-If the configuration is invalid, nothing changes. All errors are listed, and the
-exit code is 2.
-
-If an outbox or inbox cannot be opened, the other changes still apply, and the
-exit code is 1. Correct the cause, then check with 'bucket-relay spools'.
-
-Warnings, such as a rule for a cluster that the node's token does not permit, do
-not change the exit code.
-
-An inbox with a new path keeps its collector and the files queued for it.
-
-If the reload would remove a network key that members, sites or tokens depend
-on, the command lists them and asks first. Without a terminal, it needs --yes to
-lock out a member or a site, and only warns about tokens.
-
-SIGHUP also reloads the configuration, and reports the result in the log. It
-never asks: the node keeps a network key that is in use, applies the other
-changes, and is stuck until you resolve that.`,
+The exit code is 2 if the configuration is invalid, and nothing changes. It is 1
+if an outbox or inbox cannot be opened, and the other changes still apply.`,
 		Example: `  sudo bucket-relay reload
   sudo bucket-relay reload --json | jq .restart`,
 	}

@@ -18,12 +18,9 @@ func NewRoute() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "route [--config FILE] NAME…",
 		Short: "Show how file names would be routed",
-		Long: `Show how files with the given names would be routed: the rule that matches, the
-cluster that it selects, and the collectors that would receive the file. The
-files do not have to exist, and no running node is required.
-
-The exit code is 1 if any file would stay in its outbox. To find out what
-happened to a real file, use 'bucket-relay trace'.`,
+		Long: `Show the rule, the cluster and the inboxes that files with these names would get.
+The files need not exist, and no running node is required. The exit code is 1 if
+a file would stay in its outbox. For a real file, use 'bucket-relay trace'.`,
 		Example: `  sudo bucket-relay route hello.txt access.log
   sudo bucket-relay route --size 5000000 --outbox /srv/A video.mp4`,
 		Args:              cobra.MinimumNArgs(1),

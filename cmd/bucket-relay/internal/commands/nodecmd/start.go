@@ -38,60 +38,24 @@ func NewStart(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start [--config FILE]",
 		Short: "Run a node",
-		Long: `Run a node in the foreground. The node sends the files in its outboxes and
-publishes the files that it receives in its inboxes. It logs to standard error.
+		Long: `Run a node in the foreground, and log to standard error. On Linux, the node uses
+the configuration from 'init' or 'join', unless a flag or a variable describes
+the node. Flags override variables, which override the configuration.
 
-On Linux, the default for --config is the file that you have written with 'init'
-or 'join'. That default does not apply if a flag or a variable describes the
-node, as --data-dir and --join do.
-
-Without a configuration, the node forms a network by itself. To form a network
-of three hosts, create a network key with 'bucket-relay key new', copy it to all
-three, and start them with the same flags:
-
-  --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key
-
-The network forms when all three are running, and then tolerates the failure of
-any one node. Until then, 'bucket-relay members' shows what the nodes are
-waiting for. Use the same flags for later starts. To run such a member as a
-service instead, stop it, and give the same flags to 'bucket-relay init'.
-
-To join an existing network, give at least one member. Add its gossip port if
-that is not 10090:
-
-  --join n1 --key-file network.key
-
-A node that has only --join never forms a new network.
-
-To run a site, which reads the table of inboxes over HTTP without
-becoming a member, list some members in the configuration file:
-
-  network: { servers: [http://n1:10088, http://n2:10088] }
-
-If the network has a network key, use https:// URLs and give --token-file.
+Without a configuration, the node forms a network by itself. To form a network of
+three hosts, copy a file from 'bucket-relay key new' to each, and start them as
+in the last example. To join an existing network, give only --join and --key-file.
 
 A node listens only on loopback by default. With a network key and a join
-address on another machine, the node and its inboxes listen on every interface.
-The node then advertises its own entry in --join, or else the IP address from
-which it reaches the others. Use --http, --raft, --gossip and --advertise to
-choose other addresses. Without a network key, several machines need all four
-flags, and 'insecure: true' in the configuration file.
+address on another machine, it listens on every interface. It then advertises its
+own entry in --join, or else the IP address from which it reaches the others.
 
-Flags override environment variables, which override the configuration file.
+SIGHUP reloads the configuration. SIGTERM or Ctrl-C stops the node, and unsent
+files stay for the next start. If an outbox is on a temporary volume, set
+--flush-timeout. The node then sends its files before it stops, and exits with 3
+if any file stays.
 
-Signals (on Windows, Ctrl-C is SIGINT):
-  SIGTERM, SIGINT   Finish the transfers in flight, then stop. A second signal
-                    stops the node immediately. No file is lost in either case.
-  SIGHUP            Reload the configuration, like 'bucket-relay reload'.
-
-Unsent files stay in their outboxes for the next start, and the log counts them.
-If an outbox is on a temporary volume, set --flush-timeout. The node then sends
-its files before it stops, and exits with 3 if any file stays. Entries that are
-left out, such as hidden files, do not count, but the log names them. A second
-SIGTERM does not end that flush, but SIGINT does.
-
-To write a CPU profile for 'go tool pprof', set $BUCKET_RELAY_CPUPROFILE to a
-file name.`,
+To write a CPU profile, set $BUCKET_RELAY_CPUPROFILE to a file name.`,
 		Example: `  bucket-relay start
   bucket-relay start --config relay.yaml --log-format json
   bucket-relay start --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key`,

@@ -21,19 +21,10 @@ func NewDead() *cobra.Command {
 		Use:   "dead",
 		Short: "List, retry or remove dead letters and failed jobs",
 		Long: `A dead letter is a file that cannot be delivered or processed, for example
-because an inbox rejected it permanently. Dead letters are kept until you
-retry or remove them.
+because an inbox has rejected it. It is kept until you retry or remove it.
 
-An outbox stores its dead letters and their reasons in .relay/dead/<queue>/,
-where <queue> is a name from 'bucket-relay queue ls'. Files that 'bucket-relay
-each' could not process are in .relay/each/dead/ in their inbox. Doubtful
-downloads of 'bucket-relay fetch' are in .fetch/ in their outbox.
-
-A failed job is a file that has failed at a worker, or at another inbox with
-'processed'. Its sender keeps it, so run these commands there. On a member,
---stage selects the failed jobs of one stage at all senders.
-
-To see the history of a dead letter, use 'bucket-relay trace'.`,
+A failed job is kept by its sender, so run these commands there. On a member,
+--stage selects the failed jobs of one stage at all senders.`,
 	}, newDeadList(), newDeadRetry(), newDeadRemove())
 }
 

@@ -26,17 +26,12 @@ func newDeadRetry() *cobra.Command {
 	return d.command(&cobra.Command{
 		Use:   "retry ID… | --all | --stage STAGE",
 		Short: "Retry dead letters and failed jobs",
-		Long: `Return dead letters to the queues that they came from. Inboxes that already
-have a file do not receive it again. Dead letters of 'bucket-relay each' return
-to their inbox. Downloads of 'bucket-relay fetch' may be incomplete and are sent as
-they are, so they are retried only by id or with --code.
+		Long: `Send or process dead letters and failed jobs again. Give ids from
+'bucket-relay dead ls', or --all with optional filter flags. Inboxes that already
+have a file do not receive it again. A failed job passes its whole chain again.
 
-A failed job goes to any worker, even if its former worker is gone, and passes
-its whole chain again. An inbox that is no worker, and the inbox of an ordered
-outbox, retry their own dead letters.
-
-Give ids from 'bucket-relay dead ls', or --all with optional filter flags. On a
-member, --stage retries the failed jobs of a stage at all members and sites.`,
+A download of 'bucket-relay fetch' may be incomplete, so it is retried only by id
+or with --code.`,
 		Example: `  sudo bucket-relay dead retry 6f1c….1
   sudo bucket-relay dead retry --all --collector b
   sudo bucket-relay dead retry --stage checked`,
@@ -49,13 +44,12 @@ func newDeadRemove() *cobra.Command {
 		Aliases: []string{"remove"},
 		Short:   "Delete dead letters or failed jobs permanently",
 		Long: `Delete dead letters permanently. The node keeps no other copy of them, unless
-another inbox has received the file and the outbox has an archive. The file
-is then archived. If 'bucket-relay fetch --delete' has fetched a file, it then
+another inbox has the file and the outbox has an archive. 'fetch --delete' then
 deletes the original on the server too.
 
 Give ids from 'bucket-relay dead ls', or --all with optional filter flags. --all
 deletes failed jobs only with --workers or --stage, and then nothing else.
-Without --yes, the command only reports how many files it would delete.`,
+Without --yes, the command only counts the files.`,
 		Example: `  sudo bucket-relay dead rm 6f1c….1 --yes
   sudo bucket-relay dead rm --all --code too-large --yes`,
 	}

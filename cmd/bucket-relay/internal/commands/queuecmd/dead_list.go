@@ -20,16 +20,11 @@ func newDeadList() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List dead letters and failed jobs",
-		Long: `List a node's dead letters and failed jobs, each with its id and the reason for
-the failure. Pass the ids to 'bucket-relay dead retry' or 'bucket-relay dead rm'.
+		Long: `List a node's dead letters and failed jobs with their ids and reasons. A file has
+one row for each inbox at which it has failed.
 
-A file that failed at several inboxes has one row for each inbox. These
-rows have the same id.
-
-Below a failed job are the last lines that its command has printed. --wide shows
-up to 1000 bytes. The job's sender stores that text. A member gets it from other
-members, and from 'work'. In any other case, 'each' or 'work' needs --send-errors.
-The text of a later stage is only in the log of its worker.`,
+Below a failed job are the last lines that its command has printed. If they are
+missing, see the worker's log, or give --send-errors to 'each' or 'work'.`,
 		Example: `  sudo bucket-relay dead ls
   sudo bucket-relay dead ls --site a
   sudo bucket-relay dead ls --cluster files --name '*.txt'`,

@@ -17,18 +17,11 @@ func NewJobs() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "jobs",
 		Short: "Show the running jobs, or with --all the stages of all pipelines",
-		Long: `List this node's running jobs, the one that has been running longest first. A
-job is a file for 'work', or for 'each' in an inbox with the option 'worker' or
-'processed'. The node asks the workers now, and names those that do not respond.
+		Long: `List this node's running jobs, oldest first. With --all, a member lists each
+stage with the jobs of all members and sites.
 
 ATTEMPT includes the attempts at earlier workers. LAST OUTPUT is the last line
-that the command has printed. Like an error text, it needs a token with the
-scope admin. 'each' on a site sends it only with --send-errors, and a site gets
-it only with that flag.
-
-With --all, a member lists each stage with the jobs of all members and sites. A
-failed job counts for the stage at which it has failed. PER MINUTE is the number
-of jobs that were done in the last minute.
+that the command has printed. To or from a site, it may need --send-errors.
 
 'bucket-relay dead ls' lists the failed jobs, and
 'bucket-relay queue drop CLUSTER --cancel --running' ends the running ones.`,

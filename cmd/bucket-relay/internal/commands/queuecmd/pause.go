@@ -24,27 +24,15 @@ func NewPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pause outbox|queue|collector NAME",
 		Short: "Pause delivery from an outbox or queue, or to an inbox",
-		Long: `Stop files from leaving an outbox or a queue, or from reaching an inbox.
-Transfers in flight finish. New files are still queued, and are sent when the
-pause ends: after the time given with --for, or on 'bucket-relay resume' on the
-same node. A pause survives a restart of the node.
+		Long: `Stop files from leaving an outbox or a queue, or from reaching an inbox. The pause
+survives a restart, and ends after --for or with 'bucket-relay resume'. New files
+are still queued, and become dead letters if they exceed max_age.
 
-'pause collector' pauses an inbox. On the node that has the inbox, it stops all
-senders. They show the pause with its reason. On any other node, a pause holds
-back only that node's files, and the command warns if the node sends none there.
-In modes one and key, the other inboxes of the cluster take the files meanwhile.
+'pause collector' pauses an inbox, such as prices@shop-4, or all inboxes of a
+node. On the inbox's node, it stops all senders except bucket-relay for Node.js.
+On any other node, it holds back only that node's files.
 
-A paused inbox still accepts files from bucket-relay for Node.js, which would
-lose a rejected file. Files continue to age during a pause, and become dead
-letters if they exceed max_age.
-
-'bucket-relay spools' shows the names of outboxes and inboxes, and
-'bucket-relay queue ls' shows the names of queues. A queue is paused in every
-outbox that has a queue of that name. The cluster alone is enough if it has only
-one queue.
-
-An inbox is given as prices@shop-4, or by its id. The name of a node alone,
-such as shop-4, selects all its inboxes.`,
+'bucket-relay spools' and 'bucket-relay queue ls' show the names.`,
 		Example: `  sudo bucket-relay pause collector b --for 2h --why "new disk"
   sudo bucket-relay pause outbox /srv/A
   sudo bucket-relay pause queue files@b --for 30m`,
@@ -117,11 +105,8 @@ func NewResume() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume outbox|queue|collector NAME",
 		Short: "Resume paused delivery",
-		Long: `End a pause that was started with 'bucket-relay pause'. Run the command on the
-node that has the pause; 'bucket-relay status' lists its pauses. The node
-immediately sends its queued files. Other senders notice the end of an inbox's
-pause within seconds, or within 30 seconds from outside its LAN. The name of a
-node selects all its inboxes.
+		Long: `End a pause. Run the command on the node that has the pause, where
+'bucket-relay status' lists it. 'resume collector' resumes an inbox.
 
 After 'bucket-relay backup restore', 'resume outbox' also ends the wait for
 sites. An inbox that is not listed yet then misses the outbox's files.`,

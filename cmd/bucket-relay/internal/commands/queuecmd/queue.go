@@ -25,20 +25,12 @@ func NewQueue() *cobra.Command {
 	return cli.ParentCommand(&cobra.Command{
 		Use:   "queue",
 		Short: "List, move, drop or skip queued files, or cancel jobs",
-		Long: `An outbox has one queue for each collector with undelivered files. Each queue is
-a directory under .relay/queues/ in the outbox, named after its destination:
+		Long: `An outbox has one queue for each inbox with undelivered files. A queue has the
+name of its inbox. Give it as CLUSTER@NODE, or by its node or cluster alone if
+only one queue matches. On a member, --site selects a site's queues.
 
-  cluster1@json_consumer_1   files for collector json_consumer_1 of cluster1
-  cluster1@                  files for any collector of cluster1
-
-Commands call a queue by its collector's name, as in 'prices on shop-4', if that
-name is known. 'bucket-relay queue ls --wide' adds the directory names.
-
-A queue is kept when its collector is removed, and is delivered if a collector
-with the same id returns. If the collector will not return, redirect the files
-with 'bucket-relay queue move' or discard them with 'bucket-relay queue drop'.
-
-Each node has its own queues. On a member, --site selects a site's queues.`,
+A queue is kept when its inbox is removed. If the inbox will not return, use
+'bucket-relay queue move' or 'bucket-relay queue drop'.`,
 	}, newQueueList(), newQueueMove(), newQueueDrop(), newQueueSkip(), newQueueUnpack())
 }
 
@@ -47,12 +39,8 @@ func newQueueList() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List queues and their status",
-		Long: `List the queues of a node's outboxes. Stuck queues come first, each with a
-reason and a remedy. A stuck queue needs an operator. A waiting queue resumes by
-itself.
-
-FILES and OLDEST cover the undelivered files. A line below a queue counts the
-files that it has delivered and retains until they are processed.`,
+		Long: `List the queues of a node's outboxes, with their undelivered files. A waiting
+queue resumes by itself. A stuck queue comes first, with a reason and a remedy.`,
 		Example: `  sudo bucket-relay queue ls
   sudo bucket-relay queue ls --site a
   sudo bucket-relay queue ls --json | jq '.queues[] | select(.status == "stuck") | .queue'`,
@@ -144,22 +132,11 @@ func newQueueUnpack() *cobra.Command {
 	return cli.LocalCommand(&cobra.Command{
 		Use:   "unpack DIRECTORY",
 		Short: "Move queued files back into the outbox directory",
-		Long: `Move all queued files of an outbox back into the outbox directory, under their
-own names. Do this before bucket-relay for Node.js or another tool takes over the
-outbox, because those programs cannot read the queues. It also lets you rename
-queued files, or send them through another network. It is not needed for a
-restart or an upgrade.
+		Long: `Move the queued files of an outbox back into its directory. Stop the node first.
+Do this before bucket-relay for Node.js or another tool takes over the outbox.
 
-Stop the node first. The command works directly on the directory, and fails if a
-node has the outbox open. If the command is interrupted, run it again.
-
-The next program sends the files to every collector, so a collector that already
-has a file receives it twice. The command reports how many files this affects.
-The files of an ordered outbox lose their order.
-
-If a newer file has the same name, the older file is renamed: a.json becomes
-a~2.json. Dead letters stay in .relay/dead.
-In an outbox with 'ready: done-file', each file needs a new .done file.`,
+The next program sends the files to every inbox, even one that already has them.
+The files of an ordered outbox lose their order. Dead letters stay in .relay/dead.`,
 		Example:           `  sudo bucket-relay queue unpack /srv/A`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.Directories),
@@ -193,15 +170,12 @@ func newQueueSkip() *cobra.Command {
 		Use:   "skip QUEUE [FILE]",
 		Short: "Give up on the file that blocks an ordered queue",
 		Long: `Make the first file of an ordered queue a dead letter, so that the files behind
-it are sent without it. This gives up the order for that file. It is not
-deleted: 'bucket-relay dead retry' sends it later, after the other files.
+it are sent. 'bucket-relay dead retry' sends it later, out of order.
 
-Without FILE, the command skips the first file only if that file blocks the
-queue, because the collector rejects it or it cannot be read. With FILE, it
-skips the first file for any reason, but only if the file has that name.
+Without FILE, the first file is skipped only if it blocks the queue. With FILE,
+it is skipped only if it has that name.
 
-QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
-collector's id or the cluster alone is enough if it matches only one queue.`,
+` + queueNameHelp,
 		Example: `  sudo bucket-relay queue skip files@b --dry-run
   sudo bucket-relay queue skip files@b hello.txt`,
 		Args:              cobra.RangeArgs(1, 2),

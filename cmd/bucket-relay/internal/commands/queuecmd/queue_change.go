@@ -18,42 +18,28 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
+// queueNameHelp explains the argument QUEUE.
+const queueNameHelp = "QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE."
+
 // siteQueueHelp ends the help of the commands that can change a site's queue.
-const siteQueueHelp = `On a member, --site changes a queue of a site. A site permits this if the
-queue's inbox has left the table, unless the site has 'managed: false'.`
+const siteQueueHelp = `With --site, the site permits the change if the queue's inbox has left the table.`
 
 func newQueueMove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move QUEUE [--to COLLECTOR]",
 		Short: "Move a queue's files to another inbox",
-		Long: `Move the files of a queue to another inbox. Without --to, the files are
-routed again by the current rules, as if they were new. A file that is also
-addressed to other clusters goes to another inbox of this queue's cluster.
-In a cluster of mode all, files that the other inboxes also receive need --to.
+		Long: `Move the files of a queue to another inbox. Without --to, they are routed again
+like new files. For an ordered queue, drain the inbox and omit --to. --to accepts
+these forms, where INBOX is a node or an id:
 
-For an ordered queue, drain the inbox and omit --to. The files then keep
-their order, and no file is moved past a file that cannot be routed.
+  INBOX           an inbox of the same cluster
+  CLUSTER@INBOX   an inbox of another cluster
+  CLUSTER@        any inbox of that cluster
 
-QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
-inbox's id or the cluster alone is enough if it matches only one queue.
---to accepts these forms, where COLLECTOR is a node or an id:
+A file is duplicated if the old or the new inbox already has it. Files that are
+in flight stay in the queue, so run the command again to move them.
 
-  COLLECTOR           an inbox of the same cluster
-  CLUSTER@COLLECTOR   an inbox of another cluster
-  CLUSTER@            any inbox of that cluster
-
-The new inbox receives all the files. In a cluster of mode all, it may
-already have some of them, and publishes those again under new names. If no
-inbox needs the files, use 'bucket-relay queue drop' instead.
-
-Files that are in flight, or that arrive while the command runs, stay in the
-queue. Run the command again to move them. If a receipt was lost, the old
-inbox may already have a file, and both inboxes then publish it.
-
-Files that are delivered and not processed ('acknowledge: processed') move too.
-They also stay in the old inbox, so they are flagged as possible duplicates.
-Files that have already failed over to a working inbox are not moved.
-
+` + queueNameHelp + `
 ` + siteQueueHelp,
 		Example: `  sudo bucket-relay queue move files@b --dry-run
   sudo bucket-relay queue move files@b --site a --to c
@@ -75,25 +61,14 @@ func newQueueDrop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drop QUEUE [--yes] | CLUSTER --cancel [--running] [--yes]",
 		Short: "Discard a queue's files permanently",
-		Long: `Discard the files of a queue, so that its collector never receives them. Other
-collectors that are waiting for the same files still receive them. A file that
-is in no other queue is deleted, unless another collector has received it and
-the outbox has an archive. The file is then archived. To redirect the files
-instead, use 'bucket-relay queue move'. If 'bucket-relay fetch --delete' has
-fetched a discarded file, it deletes the original on the server too.
-
-Files that are delivered and not processed ('acknowledge: processed') are
-discarded too. The collector's inbox then has the only copy, and its consumer
-still processes it. If that inbox is lost, the files are lost too.
+		Long: `Discard the files of a queue, including the retained files, so that its inbox
+never receives them. A file that no other inbox waits for is DELETED, unless it
+was delivered and the outbox has an archive. 'fetch --delete' then deletes the
+original on the server too. Without a terminal, the command needs --yes.
 
 ` + cancelHelp + `
 
-QUEUE is a name from 'bucket-relay queue ls', or CLUSTER@NODE. The node, the
-collector's id or the cluster alone is enough if it matches only one queue.
-
-The command shows the number and age of the files and asks you to confirm by
-typing that number. Without a terminal, it requires --yes.
-
+` + queueNameHelp + `
 ` + siteQueueHelp,
 		Example: `  sudo bucket-relay queue drop files@b --dry-run
   sudo bucket-relay queue drop files@b --yes
@@ -283,17 +258,10 @@ func confirm(ctx context.Context, c *cli.Call, files int, what string) error {
 	return err
 }
 
-const cancelHelp = `With --cancel, give a CLUSTER. The command then cancels this node's jobs for
-it: the unsent files, the files of a copied directory that are not staged yet,
-and the files that wait at workers or other inboxes with 'processed'. Running
-jobs finish, and failed jobs stay. It needs no worker. A copied file is sent
-again only after a 'resend' or a change of its content. An inbox that is off
-drops its files when it returns. A consumer other than 'work' may begin some
-before that. The exit code is 1 if waiting files remain.
-
-With --running, the workers also terminate the running attempts, and publish
-none of their results. A job whose command has already succeeded still finishes.
-The exit code is 1 if an attempt cannot be ended.`
+const cancelHelp = `With --cancel, the command discards this node's waiting jobs for a CLUSTER, also
+at the workers. Running jobs finish, unless you add --running. A copied file is
+sent again only after a 'resend' or a change. The exit code is 1 if a job that
+should end remains.`
 
 // cancelFlags are the flags with which queue drop cancels the jobs for a cluster.
 type cancelFlags struct {

@@ -18,29 +18,15 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 )
 
-const resendHelp = `Send files from the archives of a node's outboxes again, under their original
-names and oldest first. Run the command on the node that sent the files, or on
-a member with --site or --node. To give a site an archive, run
-'bucket-relay sites set SITE --send CLUSTER,keep=7d'.
+const resendHelp = `Send files again from a node's archives and copied directories. Run the command
+on the node that has sent them, or on a member with --site or --node. It asks
+first, and needs --yes without a terminal.
 
-A copied directory counts as an archive, from the time when each file was found.
---all selects every file, for example to convert a whole library again.
---unfinished selects the files whose last job was cancelled or removed.
-The archive stays unchanged. Files that are not archived yet, because they wait
-for another inbox or are dead letters there, are included. An ordered outbox
-repeats the order in which its files were completed.
-
-The files are routed like new files, so in a cluster of mode all every inbox
-gets them again. With --to, only that inbox gets the files that the rules
-send to its cluster. Use --to to refill an inbox whose disk was lost.
-
+The files are routed like new files, so in mode all every inbox gets them again.
+To refill one inbox, name it in --to.
 ` + cli.CollectorHelp + `
 
-` + cli.TimeHelp + `
-
-The command shows the number of files and asks before it sends them. Without a
-terminal, it requires --yes. It ends when the files are queued, and
-'bucket-relay spools' shows how many are left to deliver.`
+` + cli.TimeHelp
 
 // resendFlags is the command line of resend.
 type resendFlags struct {
@@ -61,7 +47,6 @@ func NewResend() *cobra.Command {
 		Short: "Send archived files again",
 		Long:  resendHelp,
 		Example: `  sudo bucket-relay resend --since 7d --match hello.txt --dry-run
-  sudo bucket-relay resend --since 2026-07-01 --match '*.txt' --yes
   sudo bucket-relay resend --since 30d --to b --yes
   sudo bucket-relay resend --all --match '*.txt' --dry-run`,
 	}

@@ -11,24 +11,14 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/selftest"
 )
 
-const help = `Check whether this machine behaves as a node needs, and print one report. Run it
-on a Windows site, because Windows support is a preview, tested only under Wine.
-
-The checks cover the file system, the flush of a directory, the detection of
-writers, the replacement of open and read-only files, difficult names, long
-paths, the privacy of the service's token, and the service. They also move, copy
-and archive one file. Each check passes, fails, or is skipped with a reason.
-
-The report then says which roles work on the file system: outbox, copied
-directory, archive, inbox and each --out. It ends with the tests that only a
-person can do. The exit code is 1 if a check has failed. On a share, the check
+const help = `Check whether this machine and its file system behave as a node needs, and print
+a report. Run it on a Windows site, because Windows support is a preview, tested
+only under Wine. The exit code is 1 if a check has failed. On a share, the check
 file-system always fails, because no inbox can be there.
 
 Choose a DIR on the disk of your outboxes and inboxes, but outside them. The
-default is the temporary directory. The command works in a new directory in DIR,
-and removes it. For a share or FAT, it also uses the temporary directory. It
-changes nothing else, and can run beside the node. Only an administrator can
-check the token.`
+default is the temporary directory. The command leaves nothing behind, and can
+run beside the node.`
 
 // NewSelftest returns the command selftest.
 func NewSelftest(version string) *cobra.Command {

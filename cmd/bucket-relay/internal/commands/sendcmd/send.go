@@ -26,29 +26,11 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-const sendHelp = `Send files directly to the inboxes of a cluster, without an outbox. The
-command reads the table of inboxes from a node and distributes the files
-according to the cluster's mode. The source files are not changed or removed.
+const sendHelp = `Send regular files directly to the inboxes of a cluster. The files stay in place,
+and a second run sends them again. If delivery must survive a crash of this
+machine, use an outbox instead.
 
-Only regular files are sent; directories are not searched. A failed upload is
-retried until the inbox has made no progress for --timeout.
-
-The exit code is 0 if every file was acknowledged by all of its inboxes,
-which means that it is stored durably. With --json, the command prints one line
-of JSON for each file.
-
-Retries do not create duplicates at an inbox, but a second run sends the
-files again. If delivery must survive a crash of this machine, use an outbox.
-
-` + sendWaitHelp + `
-
-An inbox behind a tunnel is reached through the member in --addr. With
---tunnel, all inboxes are, which suits a firewall or proxy that allows only
-that member's port. On a node with network.tunnel, the command uses the node's
-servers in the same way.
-
-On a site, the command uses the site's token, so it needs the right to read that
-file. If the configuration is not in its default place, set BUCKET_RELAY_CONFIG.`
+` + sendWaitHelp
 
 // sendFlags is the command line of send.
 type sendFlags struct {
@@ -67,9 +49,7 @@ func NewSend() *cobra.Command {
 		Long:  sendHelp,
 		Example: `  echo hello > hello.txt
   sudo bucket-relay send --to files hello.txt
-  sudo bucket-relay send --to files --timeout 10m *.txt
-  sudo bucket-relay send --to files --wait --wait-timeout 5m hello.txt
-  sudo bucket-relay send --addr https://b:10088 --proxy env --tunnel --to files hello.txt`,
+  sudo bucket-relay send --to files --wait --wait-timeout 5m hello.txt`,
 		Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringVar(&o.to, "to", "", "destination cluster (required)")

@@ -12,24 +12,17 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/send"
 )
 
-const sendWaitHelp = `For a pool of workers, the command then waits until they have processed the
-files, unless you give --wait=false. With --wait, it does so for any cluster.
-That needs inboxes that 'each' serves, or that have 'acknowledge: processed'.
+const sendWaitHelp = `For a pool of workers, or with --wait, the command then waits until the files are
+processed. Leave them unchanged until it ends. --wait needs inboxes that 'each'
+serves, or that have the option processed.
 
-The wait outlasts an unreachable inbox. If an inbox has lost a file, the file is
-sent again as a possible duplicate, so leave it unchanged until the command
-ends. The wait ends after --wait-timeout, and after 23 hours at the latest. If
-several of these exit codes apply, the command uses the lowest one above 0:
-
-  0  Every file was processed at all of its inboxes.
+If several of these exit codes apply, the command uses the lowest one above 0:
+  0  Every file was delivered, and also processed if the command has waited.
   1  A file was not delivered or was lost, or a signal has ended the command.
   2  The command line is invalid.
   3  A file has failed at its consumer, or was discarded.
   4  The files were delivered, but the outcome of one is not known.
-  5  --wait does not work with one of the inboxes. Nothing was sent.
-
-The first consumer decides the outcome. With 'each --out', a failure at a
-later hop only prolongs the wait, until the dead letter is retried or removed.`
+  5  --wait does not work with one of the inboxes. Nothing was sent.`
 
 // The exit codes of send --wait beyond the common ones.
 const (

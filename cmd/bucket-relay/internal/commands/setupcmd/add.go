@@ -21,28 +21,17 @@ import (
 )
 
 func addHelp() string {
-	return `Give the node of this machine another outbox or inbox, or change one. The command
-creates the directory, arranges permissions and the service's sandbox, edits the
-configuration, and reloads or restarts the node. It keeps comments and whatever
-the flags do not name, and prints any command that the other end needs.
+	return `Add an outbox, an inbox or an alarm to this machine, or change one. The command
+keeps whatever the flags do not name, and prints any command that the other end
+needs. Without flags, it opens the directories that you have configured by hand.
 
-CLUSTER without a directory means the cluster's present directory, or else a new
-outbox or inbox under --dir. With another directory, --send adds a second
-outbox, and --collect moves the inbox. An outbox MOVES its files. If the
-directory already has some, the command asks first.
-
---copy with the directory of an outbox replaces that outbox. A site's default
-outbox closes when its cluster gets another directory, unless it has been used.
-
-With --copy, the node only reads the directory, and sends each new or changed
-file once. 'bucket-relay init --help' explains --copy and --mode.
+An outbox MOVES its files. If it already has some, the command asks first. With
+--copy, the files stay in place. CLUSTER alone means its present directory. With
+another directory, --send adds a second outbox, and --collect moves the inbox.
 
 ` + optionsHelp() + `
 
-` + alarmsHelp() + `
-
-Without flags, the command opens the directories that you have added to the
-configuration yourself. 'bucket-relay close' removes what this command adds.`
+` + alarmsHelp()
 }
 
 // addFlags holds the flags of add.
@@ -66,13 +55,8 @@ func NewAdd() *cobra.Command {
 		Short: "Add an outbox, inbox or alarm to this machine, or change one",
 		Long:  addHelp(),
 		Example: `  sudo bucket-relay add --send replies=~/to-a --site a
-  sudo bucket-relay add --send files=/srv/A --subdirectories --archive ~/sent
   sudo bucket-relay add --copy prices=/srv/exports --site a
-  sudo bucket-relay add --collect work=/srv/work,worker --send archive=/srv/done
-  sudo bucket-relay add --collect files,by-sender --dry-run
-  sudo bucket-relay add --send files=/srv/A,rate=1MB/s
-  sudo bucket-relay add --notify https://chat.example.com/hooks/KEY
-  sudo bucket-relay add --expect files,from=a,every=1h`,
+  sudo bucket-relay add --send files=/srv/A,rate=1MB/s`,
 	}
 	f := &addFlags{spoolFlags: addSpoolFlags(cmd).addCopyFlags(cmd), changeFlags: addChangeFlags(cmd)}
 	flags := cmd.Flags()

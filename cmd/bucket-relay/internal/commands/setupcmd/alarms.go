@@ -18,10 +18,7 @@ import (
 )
 
 func alarmsHelp() string {
-	return `--notify adds a webhook if it accepts a test message. Other users can see the
-arguments of a command, so give - to read the secret URL from standard input.
---expect reports the files that do not arrive in a cluster, and needs window or
-every. Repeating a URL or an expectation's name changes its options.
+	return `--notify - reads a secret URL from standard input. --expect needs window or every.
 ` + listOptions("--notify", config.WebhookSchema()) + "\n" + listOptions("--expect", config.ExpectSchema())
 }
 

@@ -20,24 +20,14 @@ func NewClose() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "close DIRECTORY... | --notify URL | --expect NAME",
 		Short: "Stop using an outbox, inbox or alarm, and keep all files",
-		Long: `Remove outboxes or inboxes from the configuration and from the service's sandbox,
-and reload or restart the node. The command deletes no file. It removes the ACL
-entries of the node's user, who may still list a closed outbox.
-'bucket-relay add' opens a directory again, with default settings. The command
-therefore prints the settings that it removes.
+		Long: `Remove outboxes, inboxes or alarms from this machine's configuration. The command
+deletes no file, and prints the settings that it removes.
 
 An outbox keeps its undelivered files in its .relay directory, and sends them
-when it is added again. If it may have such files, the command asks first. The
-node reports any files in a closed outbox until you remove the directory.
-
-A copied directory keeps its record, so adding it again repeats no file.
-
-Senders keep queueing files for a closed inbox. The command prints how to end
-that.`,
+when it is added again. Senders keep queueing files for a closed inbox, and the
+command prints how to end that.`,
 		Example: `  sudo bucket-relay close /srv/A
-  sudo bucket-relay close ~/to-a --dry-run
-  sudo bucket-relay close --expect files
-  sudo bucket-relay close --notify 0`,
+  sudo bucket-relay close ~/to-a --dry-run`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cli.Directories,
 	}

@@ -19,11 +19,9 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/copydir"
 )
 
-// copyHelp is the part of the help that init, join and add share.
-const copyHelp = `With --copy, the node only reads the directory, and sends each new or changed
-file once. The command changes no permissions there. It asks whether to send the
-existing files: --yes sends them, and --skip-existing does not.
-` + treeHelp
+// copyHelp is the part of the help that init and join share.
+const copyHelp = `With --copy, the files stay in place, and the node sends each new or changed file.
+The command asks whether to send the existing files.`
 
 // addCopyFlags adds the flags that an invitation cannot carry, because only a machine's operator may publish its files.
 func (f *spoolFlags) addCopyFlags(cmd *cobra.Command) *spoolFlags {

@@ -24,25 +24,12 @@ func NewGrant() *cobra.Command {
 		Use:   "grant USER DIRECTORY...",
 		Short: "Let a user add, read and remove files in an outbox or inbox",
 		Long: `Let USER add, read and remove files in each DIRECTORY, including its existing
-files and subdirectories. The directory's owner can use the files that USER
-creates. No other user gains access, and no owner or group is changed. In an
-outbox, USER may also list the queued files and run 'bucket-relay fetch'.
+files and subdirectories. The command adds entries to access control lists
+(ACLs), and changes no owner or group. It needs no restart or new login.
 
-Name the node's user, bucket-relay, to let the node use a directory of yours.
-Name yourself to use a directory that belongs to the node. USER is a name, also
-from LDAP, SSSD or Active Directory, or a numeric id.
-
-Root follows a symbolic link only if root or the target's owner owns the link.
-
-The command adds entries to POSIX access control lists (ACLs) and prints each
-change. It takes effect at once, without a restart or a new login. The node
-sends a file that was unreadable after its next scan, by default within 10 s.
-A private file that appears later is not covered. To let the service read all
-such files, use 'bucket-relay add --read-all'.
-
-With --remove, the command removes the entries of USER from DIRECTORY and from
-everything in it. USER keeps the rights of an owner, a group or all users, and
-can still pass through the parent directories.`,
+Name yourself to use a directory of the node, or bucket-relay to let the node use
+a directory of yours. A private file that appears later is not covered;
+'bucket-relay add --read-all' lets the service read such files.`,
 		Example: `  sudo bucket-relay grant www-data /srv/B
   sudo bucket-relay grant bucket-relay /srv/A
   sudo bucket-relay grant --remove www-data /srv/B`,

@@ -31,47 +31,22 @@ func NewInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init [NAME]",
 		Short: "Configure this machine as a member of a new or existing network",
-		Long: `Configure this machine as a member. The node's name defaults to the host name.
+		Long: `Configure this machine as a member. NAME defaults to the host name.
 
-Without --join, the command creates a network key and a new network. Run it on
-only one machine, and add the others with 'bucket-relay invite' and
-'bucket-relay join'. The node forms its network once, in the data directory that
-the command prepares. With any other empty data directory, it waits for that
-network.
-
-To form a network of three hosts, create a network key with 'bucket-relay key
-new', copy it to all three, and give each the same flags, in any order:
-
-  --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key --start
-
-The command does not wait for the other hosts. A later host needs only --join
-and --key-file. If 'bucket-relay start' has run a member with those flags, stop
-it first. It keeps its name, identity and state.
-
-` + modeHelp + `
-
-The node listens on every interface. Unless you give --advertise, other machines
-reach it by its host name. With --join, they use its own entry in that list, or
-else the IP address from which it reaches them.
-
-` + optionsPointer + `
+Without --join, the command creates a new network. Run it on only one machine,
+and add the others with 'bucket-relay invite' and 'bucket-relay join'. For a
+network of three members, copy a file from 'bucket-relay key new' to each, and
+run the second example on all three. A later member uses the third.
 
 ` + directoriesHelp + `
 
-Nothing is changed if the machine already has a configuration or a network key.
-A configuration that has only comments, as the package installs it, is kept
-below the new settings. If you repeat the same command with --start, it keeps
-the network key and starts the node.
+` + optionsPointer + `
 
-The state of a network with a network key never gets another one without --force.
-With --force, the next start moves that state to previous/ in the data directory,
-and deletes nothing. With --join and the same network key, --force replaces only
-the configuration.`,
+The node listens on every interface. An existing configuration or network key is
+replaced only with --force.`,
 		Example: `  sudo bucket-relay init --collect files=/srv/B --start
-  sudo bucket-relay init --collect sales=/srv/sales,by-sender --start
-  sudo bucket-relay init hub1 --advertise hub1.example.com --collect tracking
   sudo bucket-relay init --bootstrap-expect 3 --join n1,n2,n3 --key-file network.key --start
-  sudo bucket-relay init --join n1,n2,n3 --key-file network.key --collect work,worker --start`,
+  sudo bucket-relay init --join n1,n2,n3 --key-file network.key --start`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

@@ -26,50 +26,23 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/keyring"
 )
 
-const inviteHelp = `Create an invitation and print it on standard output, as one line. On the new
-machine, 'bucket-relay join' turns it into a working configuration.
+const inviteHelp = `Print an invitation, which 'bucket-relay join' turns into the configuration of
+one new machine. Keep it as secret as a password. To cancel it, run
+'bucket-relay sites revoke NAME'.
 
-By default, the invitation is for a site: a machine that needs no open port.
-It contains a new token that is tied to NAME and permits only the given
-clusters. The site gets an outbox for each --send and an inbox for each
---collect. The cluster '*' permits all clusters and creates no directory.
-CLUSTER=DIRECTORY names a directory on the invited machine, which 'join' can
-override. The invitation also carries --subdirectories or --subdirectories=false.
-To change a site's clusters or options later, use 'bucket-relay sites set'.
+By default, it invites a site, which needs no open port. The site gets an outbox
+for each --send and an inbox for each --collect. If it reaches the members at
+other addresses than they advertise, give those with --server.
 
-The invitation admits one machine. In a cluster of mode all, senders queue files
-for the site from now on, until it joins or you revoke the invitation.
+With --work, any number of 'bucket-relay work' processes can use the invitation.
+They take jobs from that cluster, and send results to the cluster of --send.
+
+With --replace, it is for the next device of an existing site. The old device is
+locked out at once, and its unsent files stay on it. With --member, the
+invitation contains the network key.
 
 ` + cli.SendOptionsHelp + `
-` + cli.InboxOptionsHelp + `
-
-A site connects to two of the members, at their advertised addresses. If it must
-use other addresses, such as public DNS names, give them with --server.
-If this machine is advertised by its host name, the invitation also has its IP
-addresses, for a site that cannot resolve the name.
-
-With --work, the invitation is for 'bucket-relay work'. Any number of workers use
-it at once, to take jobs from that cluster and to send results to the one of
---send. The command creates the pool if needed. The invitation names all voters
-and ends after --expires. The members warn 14 days before that, and when too few
-of the named members are left. Then run the command again, and restart the
-workers with the new invitation. 'bucket-relay sites revoke NAME' ends all
-workers of that name.
-
-With --replace, the invitation is for the next device of an existing site, even a
-revoked one. It has the site's current rights and options, and those that --send
-and --collect add. All other tokens of the site are revoked at once, so run the
-command when the old device is no longer needed. Files for the site wait until
-the new device starts and takes over its name and its inboxes. Give the old
-device's directories and --server addresses again, as the network lacks them.
-
-With --member, the invitation contains the network key, and this member's
-webhooks and expectations. Run the command on a member's machine, as a user who
-can read the key file.
-
-Keep an invitation as secret as a password. If standard output is a file, the
-command makes it private. To cancel all invitations and tokens of a site, run
-'bucket-relay sites revoke'.`
+` + cli.InboxOptionsHelp
 
 // inviteFlags is the command line of invite.
 type inviteFlags struct {
@@ -88,11 +61,8 @@ func NewInvite() *cobra.Command {
 		Short: "Create an invitation for a new site or member, or for a site's new device",
 		Long:  inviteHelp,
 		Example: `  sudo bucket-relay invite a --send files > a.invite
-  sudo bucket-relay invite truck-17 --send tracking=/data/gps --collect truck-17 > truck-17.invite
-  sudo bucket-relay invite shop-4 --send sales --collect prices,replace --server hub1.example.com --server hub2.example.com
   sudo bucket-relay invite farm --work videos --send done > farm.invite
-  sudo bucket-relay invite a --replace > a.invite
-  sudo bucket-relay invite n4 --member | ssh n4 sudo bucket-relay join`,
+  sudo bucket-relay invite a --replace > a.invite`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}

@@ -26,41 +26,19 @@ func NewJoin() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join [FILE]",
 		Short: "Configure this machine from an invitation",
-		Long: `Configure this machine as a site or member of a network. The command reads an
-invitation from 'bucket-relay invite' from FILE, or else from standard input.
-The invitation may be wrapped, in quotes or a code fence, or saved as UTF-16.
-
-It first verifies that the servers belong to the network and accept the
-invitation. It then writes the configuration and the token or network key,
-and sets up an outbox or inbox for each cluster of the invitation. It asks before
-it uses a directory outside --dir that only the invitation names.
+		Long: `Configure this machine from an invitation of 'bucket-relay invite', in FILE or on
+standard input. The command verifies the servers, and sets up an outbox or inbox
+for each cluster of the invitation. It is safe to repeat.
 
 ` + directoriesHelp + `
 
 ` + optionsPointer + `
 
-Nothing is changed if no server can be verified, or if a file exists with other
-content. A configuration that has only comments, as the package installs it, is
-kept below the new settings. Running the command twice does no harm. --dry-run
-verifies the servers too. The first start uses up a site's invitation.
-
-If the machine has a node with another name, as a copy of a disk does, --force
-gives the node, its outboxes and its inboxes new identities at the next start.
-No file is deleted. --new-identity does that even if the name is the same. To
-rename a site instead, change its setting name, and use --renew.
-
-When 'bucket-relay sites set' gives a site another cluster, the site opens its
-outbox or inbox under --dir by itself. To opt out, use --unmanaged.
-
-A site uses a tunnel, so it needs no open port and connects only to the HTTP
-ports of its servers. A configured site that is locked out needs an invitation
-from 'bucket-relay invite NAME --replace', and --renew. After 'init --force' on
-its hub, --renew moves the site to the new network at its next start.`,
+A site that is locked out needs --renew, with an invitation from
+'bucket-relay invite NAME --replace'.`,
 		Example: `  sudo bucket-relay join a.invite --send files=/srv/A --start
   sudo bucket-relay join lab.invite --copy runs=/data/instrument --start
-  sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite
-  ssh n1 sudo bucket-relay invite n2 --member | sudo bucket-relay join
-  bucket-relay join laptop.invite --send photos=~/outgoing --archive ~/sent --start`,
+  sudo bucket-relay join --proxy http://proxy:3128 < truck-17.invite`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	spools := addSpoolFlags(cmd).addCopyFlags(cmd)

@@ -42,17 +42,10 @@ local NTFS disk. An outbox MOVES its files, and archives them for a week.
 With --start, the command installs and starts the service, and waits until the
 node is ready. Without an elevated prompt, it starts a background process.`
 
-const directoriesOnLinux = `With CLUSTER=DIRECTORY, the outbox or inbox is a directory of your choice. The
-command gives the node's user and the directory's owner access to each other's
-files, and opens the directory for the service. --verbose prints each change.
-An outbox MOVES its files. If it already has some, the command asks first.
+const directoriesOnLinux = `--send CLUSTER=DIRECTORY makes a directory an outbox, and --collect an inbox. An
+outbox MOVES its files. If it already has some, the command asks first.
 
-` + copyHelp + `
-
-With --start, the command enables and starts the service, and waits until the
-node is ready. Without root or systemd, it starts a background process. Without
---start, an unwritable directory is only a warning, because its disk may be
-mounted later.`
+` + copyHelp
 
 // machine holds the flags that describe this machine.
 type machine struct {

@@ -17,11 +17,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/node/config"
 )
 
-// modeHelp is the part of the help that init and add share.
-const modeHelp = `Every inbox of a cluster gets every file. With --mode one, each file goes to
-one inbox. Give that flag on every member that collects for the cluster. It does
-not change an existing cluster; 'bucket-relay clusters set' does.`
-
 // modeFlag holds the values of --mode, which are MODE or CLUSTER=MODE.
 type modeFlag []string
 

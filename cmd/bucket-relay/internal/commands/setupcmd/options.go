@@ -18,21 +18,23 @@ import (
 )
 
 // optionsPointer stands for optionsHelp in the help of init and join.
-const optionsPointer = `Options follow a comma, as in --send sales,ordered or --collect work,worker.
+const optionsPointer = `Options follow a comma, as in --send sales,ordered or --collect sales,by-sender.
 'bucket-relay add --help' lists them.`
 
 // optionsHelp is the part of add's help that lists the options of outboxes and inboxes.
 func optionsHelp() string {
-	return `Settings follow a comma, under their names in the configuration, as in
-sales,ordered,rate=1MB/s. no-NAME restores the default. A value with a comma
-needs quotes of its own, as in 'sales,send_window="Sat,Sun Europe/Berlin"'.
+	return `Options follow a comma, as in sales,ordered,rate=1MB/s. no-NAME restores the
+default. A value with a comma needs quotes, as in 'sales,send_window="Sat,Sun"'.
 match and exclude take shell patterns and can be repeated, as in
-'sales,match=*.{csv,txt},exclude=cache/,exclude=~*'. /build matches only at the
-top, **/a/b at any depth, and match=logs/ selects a subtree.
-exclude_from=FILE reads a file for rsync's --exclude-from.
+'sales,match=*.{csv,txt},exclude=cache/,exclude=/build'.
 ` + listOptions("--send", config.SendSchema()) + "\n" + listOptions("--copy", config.CopySchema()) + "\n" +
-		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp + limitHelp
+		listOptions("--collect", config.InboxSchema()) + "\n\n" + cli.InboxOptionsHelp + treeHelp
 }
+
+// treeHelp continues cli.InboxOptionsHelp with an option that the centre cannot choose.
+const treeHelp = `
+  tree       with tree on --copy too, hidden and executable files and empty
+             directories arrive; use it only if you trust the senders`
 
 // listOptions lists the options of a flag on indented lines.
 func listOptions(flag string, schema config.Schema) string {
@@ -201,11 +203,6 @@ func noteSwitchesLeftOn(w io.Writer, options setup.LocalOptions, cfg config.Conf
 		fmt.Fprintf(w, "note: %s stays on, because no-%[1]s restores the default or the centre's value; %[1]s=false turns it off\n", name)
 	}
 }
-
-// limitHelp continues cli.InboxOptionsHelp with an option that the centre cannot choose.
-const limitHelp = `
-A worker holds a few files for each slot, and the rest wait at the senders.
-max_unfinished=N lets it hold N files, which are then on two disks.`
 
 const localTimeLayout = "Mon 15:04 MST"
 

@@ -357,10 +357,6 @@ func localCommand(change *setup.Change, args ...string) string {
 	return command
 }
 
-// treeHelp is a part of the help that init, join and add share.
-const treeHelp = `With the option tree on both --copy and --collect, subdirectories, hidden files,
-empty directories and the executable bit arrive too, and new versions replace
-older ones. Give it to an inbox only if you trust its senders.`
 
 // queryInboxes returns the inboxes that a node can list quickly.
 func queryInboxes(ctx context.Context, node *httpapi.Client) []httpapi.Spool {

@@ -20,29 +20,17 @@ func newSitesAdopt() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "adopt [--snapshot FILE] [--yes]",
 		Short: "Continue with the sites of a lost member",
-		Long: `Make this member continue the network of the lost member that it replaces. The
-sites then use this member without a restart, and refill its inboxes. Use the
-command only if that network has no member left. This member needs the same
-network key and address as the lost member.
+		Long: `Let this member take over the sites of the lost member that it replaces. It needs
+the same network key and address, and that network must have no member left.
+Without --yes, the command only lists the sites. If a site connects later,
+'bucket-relay status' names it, and you repeat the command.
 
-Without --yes, the command changes nothing and lists the sites that have
-contacted this member. With --yes, the member takes the id of their network and
-records their tokens. If a site connects later, 'bucket-relay status' names it,
-and you repeat the command.
+Without --snapshot, a revoked site has access again unless you name it in
+--revoke, and an inbox misses the files that are sent before it has registered.
 
-After a restore or a recovery, the command records the devices that were invited
-after the backup. It also lists each later 'sites set' that a site's token
-proves, and takes it with --yes. Until then, the site keeps its rights. To
-overrule such a change, name its cluster or option in 'sites set'.
-
-A member that waits for its network forms one with --yes, even without sites.
-If other nodes may return, the command pauses the outboxes until you resume them.
-
---snapshot also restores the clusters, collectors, rights and revocations.
-Without it, a revoked site has access again unless you name it in --revoke, and
-a collector misses the files that are sent before it has registered again. In
-both cases, files of mode all wait about a minute for the sites, and then until
-every site that has reported is adopted.`,
+After a restore or a recovery, the command accepts the devices that were invited
+later, and each later 'sites set' that a site's token proves. To overrule such a
+change, name its cluster or option in 'sites set'.`,
 		Example: `  sudo bucket-relay sites adopt
   sudo bucket-relay sites adopt --snapshot network.snap --yes
   sudo bucket-relay sites adopt --revoke a --yes`,

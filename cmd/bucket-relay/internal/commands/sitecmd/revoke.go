@@ -17,27 +17,14 @@ func newSitesRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke SITE...",
 		Short: "Lock out a stolen or lost site",
-		Long: `Lock a site out of the network. SITE is a name, a node id, or a quoted pattern
-such as 'shop-*'. The command asks before it revokes several sites.
+		Long: `Lock a site out of the network, by revoking all its tokens and invitations. SITE
+is a name, a node id, or a quoted pattern such as 'shop-*'. Save a new backup
+afterwards, because an earlier backup lacks the revocation.
 
-It revokes all tokens of the site, including renewed tokens and unused
-invitations. All nodes then close the site's tunnels and connections. A node
-that is disconnected from the network does so when it reconnects. The command
-names such members. A restore of an earlier backup loses the revocation, so save
-a new backup.
-
-A token that was created while a member ran a version before 0.5.0 is found only
-if the site used it last. 'bucket-relay token ls' shows any other such token
-without a site, and 'bucket-relay token revoke' revokes it.
-
-The site keeps its name, its rights and its inboxes. The files for it wait in
-the outboxes of their senders, except that the other inboxes of a cluster of
-mode one or key take them over. A revocation cannot be undone. To put the site
-back in service, run 'bucket-relay invite SITE --replace'. To retire it, run
-'bucket-relay sites rm SITE'.
-
-If the site has not joined yet, senders release its queues. They keep a file
-that no other inbox of the cluster gets, and 'bucket-relay queue ls' shows it.`,
+The site keeps its name, its rights and its inboxes. Its files wait at their
+senders, or go to other inboxes in the modes one and key. To put the site back in
+service, run 'bucket-relay invite SITE --replace'. To retire it, run
+'bucket-relay sites rm SITE'.`,
 		Example: `  sudo bucket-relay sites revoke '*' --dry-run
   sudo bucket-relay sites revoke a`,
 		Args:              cobra.MinimumNArgs(1),

@@ -26,29 +26,17 @@ func newSitesSet() *cobra.Command {
 		Short: "Change what sites may send and collect",
 		Long: `Change what sites may send and collect, without a login on the sites. SITE is a
 name, or a pattern such as 'shop-*'. Whatever the flags do not name stays as it
-is. The command asks before it changes several sites.
+is. The exit code is 1 if a matching site had to be skipped.
 
-For each new cluster, a site opens the outbox out/CLUSTER or the inbox
-in/CLUSTER in its base directory, which is /srv/relay by default. A site that is
-offline does so when it returns. 'bucket-relay sites' shows which sites have not
-caught up. A site's own configuration wins over an option. The output then says
-"not applied", and has the command to run at the site.
+For a new cluster, a site opens out/CLUSTER or in/CLUSTER in its base directory,
+by default /srv/relay. After --no-send or --no-collect, its files stay on its disk.
 
 ` + cli.SendOptionsHelp + `
 ` + cli.InboxOptionsHelp + `
-An option with no- in front, as in CLUSTER,no-processed, turns that option off.
-A value with only such options adds no outbox or inbox.
-
---no-send and --no-collect withdraw a right at once, even from a site that is
-offline. The site closes the outbox or inbox, and its files stay on its disk.
-If you add the right again, the inbox returns with its options.
-
-The exit code is 1 if a matching site had to be skipped.`,
+CLUSTER,no-OPTION turns an option off. A site's own configuration wins over these.`,
 		Example: `  sudo bucket-relay sites set a --send alarms --collect prices,replace
   sudo bucket-relay sites set a --send alarms,rate=200KB/s
-  sudo bucket-relay sites set a --collect orders,processed
-  sudo bucket-relay sites set a --no-collect prices --dry-run
-  sudo bucket-relay sites set '*' --renew --yes`,
+  sudo bucket-relay sites set a --no-collect prices --dry-run`,
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: cli.CompleteFromNode(lookup.CompleteSites),
 	}

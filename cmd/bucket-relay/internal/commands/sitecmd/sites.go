@@ -24,42 +24,20 @@ func NewSites() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sites",
 		Short: "List the sites, or change them",
-		Long: `List the sites: the machines that connect to a member. Any member can list
-them. The figures come from each site's last report, so the command causes no
-traffic on the links to the sites.
+		Long: `List the sites with the figures of their last reports. Run this on any member.
 
-CONTACT is the time since the site's last heartbeat. SENT is the time since it
-last sent a file to a member, and RECEIVED since it last received one from a
-member. BACKLOG counts the files in its outboxes, and OLDEST is the age of the
-oldest one. TOKEN is the time until its token expires, or revoked, or renews if
-the token renews itself and the site is in contact or has more than 14 days
-left. STATUS is ok, waiting (recovers by itself) or stuck (an operator must
-act). A site that has missed three heartbeats is silent. A site is late if a
-file that the setting expect requires of it is overdue.
+  CONTACT   the time since the last heartbeat; after three, the site is silent
+  SENT      the time since the site last sent a file to a member
+  RECEIVED  the time since it last received a file from a member
+  BACKLOG   the undelivered files in its outboxes; OLDEST is the greatest age
+  TOKEN     the time until its token expires, or renews, or revoked
+  STATUS    ok, waiting (recovers by itself), stuck (an operator must act), or
+            late (an expected file is overdue)
+  RIGHTS    whether it follows 'sites set': current, pending, no-base-dir (it
+            needs a base directory), opted-out (it opens no directories), or
+            overridden (its own configuration wins)
 
-A line below a site counts the files that it has delivered and retains until
-they are processed. They are not part of BACKLOG. A site reports them once the
-oldest is 2 minutes old or one has failed.
-
-Below the table is the progress of each copied directory, and of each outbox
-that is not empty. 'bucket-relay spools --all' also says what is left out.
-
-RIGHTS is current if a site follows 'bucket-relay sites set', and pending if it
-has not caught up. With no-base-dir, the site needs that one step.
-A site that has opted-out opens no directories, and at one that is overridden,
-its own configuration wins over an option. Notes below the table say more.
-
-The notes also name the sites that depend on one member, that lack an address of
-a member or cannot reach it, or whose clock is wrong. If the members have several
-addresses, the last line says how many sites have learned them all.
-
-A name with a ~ belongs to a site that asks for the name of another node. A site
-that has not sent a report yet is listed under its node id.
-
-Every site that has an inbox is listed, but more than five workers of one
-invitation share a row. If several machines use a
-token that was issued for one site, they are stuck until an operator removes
-them or gives each its own token. They still send and receive files.`,
+A name with a ~ belongs to a site that asks for the name of another node.`,
 		Example: `  sudo bucket-relay sites
   sudo bucket-relay sites --problems
   sudo bucket-relay sites --json | jq -r '.sites[] | select(.silent) | .name'`,
@@ -99,16 +77,12 @@ func newSitesRemove() *cobra.Command {
 		Use:     "rm SITE",
 		Aliases: []string{"remove"},
 		Short:   "Remove a retired site",
-		Long: `Remove a site that will not return from the list, the metrics and the alerts, and
-remove its inboxes from the table. SITE is a name or a node id.
+		Long: `Remove a silent or revoked site and its inboxes from the network. SITE is a name
+or a node id. The command does not revoke the site's token, so run
+'bucket-relay sites revoke' first. A site that still runs is listed again, and
+misses the files that are sent until then.
 
-The site must be silent or revoked. To remove a site that you have just
-stopped, add --force. A site that still runs is listed again with its next
-heartbeat, and files bypass its inboxes until then.
-
-The command does not revoke the site's token, so run 'bucket-relay sites revoke'
-first. The files that are queued for the site's inboxes are not lost; see
-'bucket-relay collectors rm --help'.`,
+Files that are already queued are kept; see 'bucket-relay collectors rm --help'.`,
 		Example:           `  sudo bucket-relay sites rm a`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cli.FirstArgOnly(cli.CompleteFromNode(lookup.CompleteSites)),

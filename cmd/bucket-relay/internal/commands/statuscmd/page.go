@@ -31,21 +31,11 @@ func NewPage() *cobra.Command {
 		Use:   "page",
 		Short: "Print a link that opens the web page logged in",
 		Long: `Print a link that opens a node's web page without asking for a token. The link
-works once, within 5 minutes. The browser then stays logged in for 12 hours, or
-until you log out or the node restarts.
+works once, within 5 minutes. The session has the rights of the command's token.
 
-The session has the rights of the command's token, limited to what the page
-does. On a node's machine, run the command as root or as the node's user. If the
-page needs no login, the command prints its plain address.
-
-The session may invite sites only with --invite, because an invitation stays
-valid after the session has ended.
-
-The browser warns about the certificate, because the network signs its own
-certificates and the browser does not know that authority. The connection is
-still encrypted, but the browser cannot verify who is at its other end. To avoid
-the warning, import the output of 'bucket-relay key ca' into the browser as an
-authority, or give the node a certificate of your own with the setting https.`,
+The browser warns about the certificate, because the network signs it. To end
+the warning, import the output of 'bucket-relay key ca' as an authority, or give
+the node your own certificate with the setting https.`,
 		Example: `  sudo bucket-relay page
   sudo bucket-relay page --invite
   sudo bucket-relay page --host relay.example.com`,

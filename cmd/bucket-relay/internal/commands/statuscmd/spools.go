@@ -22,31 +22,16 @@ func NewSpools() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "spools",
 		Short: "Show the status of outboxes and inboxes",
-		Long: `Show a node's spools, that is, its outboxes and inboxes. For each, the
-table has the number of queued files, files in flight and dead letters, and the
-age of the oldest file. An outbox has an extra line for each inbox that its
-rules can select or that has undelivered files, for each cluster with files that
-wait for any of its inboxes, and for each 'bucket-relay fetch' that fills it.
+		Long: `Show a node's outboxes and inboxes with their queued files, files in flight, dead
+letters and the age of the oldest file. An outbox has a line for each inbox that
+it sends to. An inbox with 'each' or a worker has a line for its unfinished files.
 
-An inbox that 'bucket-relay each' serves, or that has the option worker, has a
-line with its unfinished files. Its consumer is ok, behind, failing or stopped.
-
-A waiting outbox or inbox resumes by itself. A stuck one needs an operator, and
-is shown with a reason and a remedy. To find a single file, use
-'bucket-relay trace'.
-
-An outbox retains the files that it has delivered to an inbox with
-'acknowledge: processed'. A line below the inbox counts the files that are not
-processed yet, and names one that has failed. They do not count as queued. A
-line that starts with 'unprotected' says which files would not survive the loss
-of that inbox's machine.
-
-With --all, the lines of a site come from its last report. --wide adds the ids
-and the addresses of inboxes.`,
+A waiting outbox or inbox resumes by itself. A stuck one is shown with a reason
+and a remedy. A line that starts with 'unprotected' says which files would not
+survive the loss of an inbox's machine.`,
 		Example: `  sudo bucket-relay spools
   sudo bucket-relay spools --all
-  sudo bucket-relay spools --watch
-  sudo bucket-relay spools --json | jq '.spools[] | select(.status == "stuck") | .name'`,
+  sudo bucket-relay spools --watch`,
 	}
 	watch := cmd.Flags().BoolP("watch", "w", false, "refresh the output until interrupted")
 	all := cmd.Flags().BoolP("all", "a", false, "show the outboxes and inboxes of all members and sites")

@@ -24,52 +24,25 @@ func NewStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show this machine: its directories, progress and problems",
-		Long: `Show a node, its directories and its problems. If the node is not ready, the
-output gives the reason, and the exit code is 1. For the whole network, use
-'bucket-relay health', and for one file 'bucket-relay trace'.
+		Long: `Show a node, its directories and its problems. The status is ok, waiting (it
+recovers by itself) or stuck (follow the remedy). The exit code is 1 if the node
+is not ready. For the whole network, use 'bucket-relay health'.
 
-Each directory has its destinations and options. Each entry of an outbox or a
-copied directory is in one of four states:
+At the last scan, each entry of an outbox or a copied directory was in one state:
 
   delivered  Every inbox has confirmed the file.
   to go      The file is being written, waits or is being sent.
   failed     The entry needs an operator.
   left out   The entry is not sent, such as a hidden file.
 
-The figures are from the last scan. 'bucket-relay wait' scans now, and waits
-until the files have arrived. The first running jobs follow their directory, and
-'bucket-relay jobs' lists all.
-
-The status is the worst status of the node's outboxes, its inboxes, its
-network and the files that its setting expect describes:
-
-  ok        There is no problem.
-  waiting   There is a problem that should clear up without an operator.
-  stuck     An operator must act. The line "remedy" says how.
-
-The other problems follow the directories. On a member, they include the
-problems of its sites. Those do not change the member's own status, so the line
-"sites" points to them.
-
-With --check, the command is a Nagios plugin. It prints one line with
-performance data, any remedy, and the node's other problems. On a member, the
-problems include those of the network and its sites. The exit codes are:
+With --check, the command is a Nagios plugin. On a member, it also covers the
+network and its sites. The exit codes are:
 
   0  OK        No problem is a warning or critical, and no file is late.
-  1  WARNING   A problem is a warning, such as a member that is down. Or a file
-               has waited for longer than --warn-after. Pauses and send windows
-               do not count, nor does a site that is off within silent_after.
+  1  WARNING   A problem is a warning, or a file has waited for --warn-after.
   2  CRITICAL  Something is stuck, or the node does not respond.
-  3  UNKNOWN   The check itself failed, for example for lack of a token.
-
---warn-after also applies to an inbox that has the option worker, or whose 'each'
-is failing, has crashed, or is a stopped service of --start. --warn-unfinished
-applies to every inbox, even if its 'each' is only slow or is between two runs.
-
-With --check --all, a member checks all members in the same way, and the consumers
-of sites. A member that does not respond causes a warning.`,
+  3  UNKNOWN   The check itself failed, for example for lack of a token.`,
 		Example: `  sudo bucket-relay status
-  sudo bucket-relay status --json | jq .status
   sudo bucket-relay status --check --warn-after 1h
   sudo bucket-relay status --check --all`,
 	}

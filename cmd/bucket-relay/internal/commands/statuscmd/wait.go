@@ -32,55 +32,23 @@ func NewWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait [DIRECTORY...]",
 		Short: "Wait until the files of a directory have arrived, and their jobs are done",
-		Long: `Scan outboxes or copied directories now, and wait until their files are
-delivered. Delivered means that every inbox has confirmed the file. Files that
-appear after the scan are not awaited. Without a directory, the command covers
-all outboxes and copied directories of the node.
-
-A file that was written in place normally leaves when it has been unchanged for
-10s. The command shortens that default to a second, if the node can see that the
-file is closed. That can split a file whose writer still reopens it, so run the
-command after the writer has finished.
-
-The node asks each inbox whether it is new or has returned to a snapshot, and
-awaits any refill. If an inbox with replace or tree is off and no file is to
-go, the command succeeds and says that it could not ask.
-
-The command fails if the relay has left out an entry by its own guess, such as a
-hidden file, a link or gearbox.part. It then names the option that sends the
-entry, and the pattern that excludes it. Entries that your patterns leave out,
-system files and drafts that are still being written fail only with --strict.
-A cancelled file of a copied directory fails until you resend or remove it.
+		Long: `Wait until every inbox has confirmed the files that are now in the node's
+outboxes and copied directories, or only in each DIRECTORY. Run the command after
+their writers have finished, or it can send a part of a file.
 
 ` + processedHelp + `
 
-With --verify, the node also compares every other file of a copied directory
-with each inbox, by the SHA-256 of what is on both disks now. That changes no
-file. Use --verify --strict before you delete the originals; it also fails if a
-file has appeared or changed since. Further files in an inbox are ignored,
-because deletions and renames are not propagated.
+--verify compares each file of a copied directory with each inbox by SHA-256, in
+a cluster of mode all. Use --verify --strict before you delete the originals.
+--repair also sends what is missing or differs. It can replace newer files and
+other senders' files. Do not use it if a program takes files out of the inbox.
 
-With --repair, the node also sends the files that are missing or differ, lists
-them, and compares them again. They replace the inbox's files at the same paths,
-even newer files and other senders' files. Do not use it if a program takes
-the files out of the inbox. A file that differs is only sent to an inbox with
-'replace' or 'tree'. An original that its disk has damaged fails, and is not
-sent. A file that is open or has failed delays no other file's repair.
-
-Neither of these two works for an outbox, a cluster in mode one or key, or a
-numbered inbox. A file that has arrived as NAME~2 counts as a difference.
-
-The exit code is 0 if nothing is lacking. It is 1 if a file has failed or is
-lacking, the timeout has passed, or the node stops or cannot be reached. An
-unreachable inbox, a pause and a closed send window only prolong the wait. With
---verify or --repair, a remaining difference or an inbox that cannot respond
-also gives 1.`,
+The exit code is 0 if nothing is lacking. It is 1 if a file has failed or differs,
+the timeout has passed, or the node cannot be reached. It is also 1 if the node
+has left out an entry that your patterns do not exclude, such as a hidden file.`,
 		Example: `  sudo bucket-relay wait
   sudo bucket-relay wait /srv/A --timeout 2h && echo arrived
-  sudo bucket-relay wait /srv/jobs --processed=false
-  sudo bucket-relay wait /srv/A --strict --json
-  sudo bucket-relay wait /srv/exports --verify --strict
-  sudo bucket-relay wait /srv/exports --repair --timeout 6h`,
+  sudo bucket-relay wait /srv/exports --verify --strict`,
 		Args: cobra.ArbitraryArgs,
 	}
 	timeout := cli.DurationFlag(cmd, "timeout", 0, "how long to wait; 0 means no limit")

@@ -12,14 +12,8 @@ import (
 	"github.com/bucket-relay/bucket-relay/httpapi"
 )
 
-const processedHelp = `A pool of workers reports outcomes, and so does an inbox with the option
-'processed'. The command then waits until each file is processed or has failed,
-and lists the failures. The first failed attempt is shown at once, although its
-job may still succeed. A file of 'work' or 'each --out' is processed when its
-result has arrived at the next stage, so in a chain the command waits for the
-last stage. It names a file whose result is held there, and keeps waiting.
---processed=false awaits only the delivery. If you give --processed yourself,
-the command also fails if no inbox reports outcomes.`
+const processedHelp = `For a pool of workers, or an inbox that reports outcomes, the command also waits
+until each file has been processed by the last stage or has failed.`
 
 // maxFailuresShown limits the failed files in the text of a wait. With --json, the limit is one page of the API.
 const maxFailuresShown = 20
