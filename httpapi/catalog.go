@@ -122,7 +122,7 @@ func (c Catalog) checkNameReuse(name, registered string, listed []Queue) error {
 	}
 	for _, q := range listed {
 		if strings.HasPrefix(q.CollectorName, c.Name(id)+" (") {
-			return fmt.Errorf("%q matches a removed and a registered collector; give %s for the removed one, or %s for the registered one", name, q.Queue, registered)
+			return fmt.Errorf("%q matches a removed and a registered inbox; give %s for the removed one, or %s for the registered one", name, q.Queue, registered)
 		}
 	}
 	return nil

@@ -144,7 +144,7 @@ func (c *Client) lookUpCollectorPath(ctx context.Context, cluster, id string) (s
 	if name, _, listed := table.FindCollector(id); listed {
 		return collectorPath(name, id), nil
 	}
-	return "", fmt.Errorf("collector %q: %w", id, ErrNotFound)
+	return "", fmt.Errorf("inbox %q: %w", id, ErrNotFound)
 }
 
 // ClustersConsistent returns a table that includes every change acknowledged before the call. It

@@ -48,10 +48,10 @@ var (
 	ErrEncodedBody = errors.New("unsupported content encoding")
 	// ErrWrongCluster is returned when the collector does not serve the intended cluster. The
 	// sender should check its table again.
-	ErrWrongCluster = errors.New("not a collector of this cluster")
+	ErrWrongCluster = errors.New("not an inbox of this cluster")
 	// ErrWrongCollector is returned when a request is meant for another collector that previously
 	// had this address.
-	ErrWrongCollector = errors.New("request is for another collector")
+	ErrWrongCollector = errors.New("request is for another inbox")
 	// ErrAfterUnknown is returned when an inbox has no record of the file that must precede an upload.
 	// The sender should send its earlier files again.
 	ErrAfterUnknown = errors.New("the inbox has no record of the sender's previous file")
@@ -82,7 +82,7 @@ var (
 	// ErrOtherUser is returned when a node without a network key finds a local listener that may belong to another user.
 	ErrOtherUser = errors.New("without a network key or plain_from, a node connects only to its own user and root")
 	// ErrTokenOver is returned for a collector of a client node whose token is no longer valid.
-	ErrTokenOver = errors.New("the token of the collector's node is no longer valid")
+	ErrTokenOver = errors.New("the token of the inbox's node is no longer valid")
 	// ErrReconnect is joined to an error that a new connection may cure, because the caller may have a new certificate.
 	ErrReconnect = errors.New("a new connection is needed")
 	// ErrForbidden is returned when the caller lacks the required right.

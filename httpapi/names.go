@@ -232,7 +232,7 @@ func (n CollectorNames) only(arg string, found []string) (string, error) {
 			choices[i] = n.Argument(id)
 		}
 	}
-	return "", fmt.Errorf("%q matches %d collectors; give one of %s", arg, len(found), strings.Join(choices, ", "))
+	return "", fmt.Errorf("%q matches %d inboxes; give one of %s", arg, len(found), strings.Join(choices, ", "))
 }
 
 // named returns the queue name of each collector that has a name.

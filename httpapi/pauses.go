@@ -17,6 +17,14 @@ const (
 	PauseCollector = "collector"
 )
 
+// PauseNoun returns the word that messages use for the kind of a pause.
+func PauseNoun(kind string) string {
+	if kind == PauseCollector {
+		return "inbox"
+	}
+	return kind
+}
+
 // Pause holds files in their queues. New files are still added to paused queues.
 type Pause struct {
 	Kind  string    `json:"kind" schema:"PauseKind"`

@@ -124,14 +124,21 @@ var problemKinds = []problemKind{
 	{err: spool.ErrInUse, status: 409, code: "in-use", retry: time.Second, title: "Another program has the file of this name open"},
 
 	{err: spool.ErrBehind, status: 424, code: "behind", title: "An earlier file of the ordered batch was not published"},
-	{err: ErrWrongCluster, status: 409, code: "wrong-cluster", retry: 2 * time.Second, detail: true, title: "The collector belongs to another cluster"},
+	{
+		err:    ErrWrongCluster,
+		status: 409,
+		code:   "wrong-cluster",
+		retry:  2 * time.Second,
+		detail: true,
+		title:  "The inbox belongs to another cluster",
+	},
 	{
 		err:    ErrWrongCollector,
 		status: 409,
 		code:   "wrong-collector",
 		retry:  2 * time.Second,
 		detail: true,
-		title:  "The request is for another collector",
+		title:  "The request is for another inbox",
 	},
 	{err: ErrAfterUnknown, status: 409, code: "after-unknown", title: "The inbox has no record of the previous file"},
 	{err: ErrPatchRejected, status: 412, code: "patch-rejected", title: "The patch cannot be applied; send the whole file"},
@@ -147,13 +154,13 @@ var problemKinds = []problemKind{
 	{err: ErrNoLeader, status: 503, code: "no-leader", retry: time.Second, detail: true, title: "The network has no leader"},
 	{err: ErrNoQuorum, status: 503, code: "no-quorum", retry: time.Second, detail: true, title: "The leader could not reach a quorum in time"},
 	{err: ErrNotInNetwork, status: 503, code: "not-in-network", retry: time.Second, detail: true, title: "This node is not in a network"},
-	{err: ErrUnreachable, status: 503, code: "unreachable", detail: true, title: "The gateway cannot reach the collector"},
-	{err: ErrTokenOver, status: 502, code: "token-over", detail: true, title: "The token of the collector's node is no longer valid"},
-	{err: ErrPlainOnly, status: 502, code: "plain-only", detail: true, title: "The collector does not support encryption"},
+	{err: ErrUnreachable, status: 503, code: "unreachable", detail: true, title: "The gateway cannot reach the inbox"},
+	{err: ErrTokenOver, status: 502, code: "token-over", detail: true, title: "The token of the inbox's node is no longer valid"},
+	{err: ErrPlainOnly, status: 502, code: "plain-only", detail: true, title: "The inbox does not support encryption"},
 	{err: ErrClientOnly, status: 501, code: "client-only", detail: true, title: "This node is a client node, not a member"},
 
 	{err: ErrQuorumRisk, status: 409, code: "quorum-risk", detail: true, title: "The network would lose its quorum"},
-	{err: ErrNoPort, status: 409, code: "no-port", detail: true, title: "No port is free for the collector"},
+	{err: ErrNoPort, status: 409, code: "no-port", detail: true, title: "No port is free for the inbox"},
 	{err: ErrOutdated, status: 409, code: "outdated-nodes", detail: true, title: "Some nodes run an older version"},
 	{err: ErrWrongNetwork, status: 409, code: "wrong-network", detail: true, title: "The data belongs to another network"},
 	{err: ErrClone, status: 409, code: "clone", detail: true, title: "Another machine has the identity of this site"},
@@ -224,9 +231,9 @@ func systemCause(err error) string {
 	case !ok:
 		return ""
 	case errors.Is(errno, fs.ErrPermission), errno == syscall.EROFS:
-		return fmt.Sprintf("the collector may not write to its inbox (%v)", errno)
+		return fmt.Sprintf("the node may not write to its inbox (%v)", errno)
 	}
-	return fmt.Sprintf("the collector cannot store the file (%v)", errno)
+	return fmt.Sprintf("the inbox cannot store the file (%v)", errno)
 }
 
 // trimSentinel returns the text of err without the leading text of its sentinel, which the code and

@@ -107,7 +107,7 @@ type QueueChanged struct {
 
 // Check validates a change without consulting the node's state.
 func (c QueueChange) Check() error {
-	const want = "want <cluster>@<collector>, or <cluster>@ for files that any collector of the cluster may receive"
+	const want = "want <cluster>@<inbox>, or <cluster>@ for files that any inbox of the cluster may receive"
 	if c.Queue == "" {
 		return Problemf(ErrInvalid, "queue is missing: %s", want)
 	}

@@ -81,7 +81,7 @@ func CheckHost(s string) error {
 	ip, err := netip.ParseAddr(s)
 	switch {
 	case err == nil && (ip.IsUnspecified() || ip.IsMulticast() || ip.Zone() != ""):
-		return Problemf(ErrInvalid, "address %.100q cannot be used by other hosts: want the address at which uploaders reach the collector", s)
+		return Problemf(ErrInvalid, "address %.100q cannot be used by other hosts: want the address at which senders reach the inbox", s)
 	case err == nil, isDNSName(s):
 		return nil
 	}

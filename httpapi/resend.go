@@ -70,9 +70,9 @@ func (r Resend) Check() error {
 	case r.Since.IsZero():
 		return errors.New("since is missing: it selects the files by the time at which they were archived")
 	case r.To != "" && !isQueue && (strings.Contains(r.To, "@") || fsm.CheckIdent(r.To) != nil):
-		return fmt.Errorf("to %.100q: want COLLECTOR or CLUSTER@COLLECTOR", r.To)
+		return fmt.Errorf("to %.100q: want INBOX or CLUSTER@INBOX", r.To)
 	case r.IgnoreRules && r.To == "":
-		return errors.New("the rules can be ignored only if a collector is given")
+		return errors.New("the rules can be ignored only if an inbox is given")
 	}
 	if _, err := r.Patterns(); err != nil {
 		return err

@@ -147,7 +147,7 @@ func ChooseSiteServers(members []Member, name string) []string {
 }
 
 // ErrUnreachable is returned when a gateway cannot connect to a collector. Nothing was sent.
-var ErrUnreachable = errors.New("the gateway cannot reach the collector")
+var ErrUnreachable = errors.New("the gateway cannot reach the inbox")
 
 // Tunnels is the response to GET /v1/tunnels: the sites that have a tunnel to one member.
 type Tunnels struct {

@@ -212,10 +212,10 @@ func (r *tableReader) cluster(name fsm.ClusterName, c Cluster) (fsm.Cluster, err
 	for _, m := range c.Collectors {
 		col, err := m.collector(name)
 		if err != nil {
-			return out, fmt.Errorf("collector %.100q: %w", m.ID, err)
+			return out, fmt.Errorf("inbox %.100q: %w", m.ID, err)
 		}
 		if r.seen[col.ID] {
-			return out, fmt.Errorf("collector %s is listed twice", col.ID)
+			return out, fmt.Errorf("inbox %s is listed twice", col.ID)
 		}
 		r.seen[col.ID] = true
 		out.Collectors = append(out.Collectors, col)

@@ -46,7 +46,7 @@ var requestsByName = []namedRequest{
 	{"POST /v1/queues/move to", `POST /v1/queues/move {"queue":"n2@n2","to":"n3@n3","dry_run":true}`, `^200 {"files":1`},
 	{"POST /v1/queues/skip queue", `POST /v1/queues/skip {"queue":"n2@n2"}`, `^409 .*not ordered`},
 	// A site permits a change only to a queue that has lost its collector. A name must not get around that.
-	{"POST /v1/queues/drop queue", `POST /v1/queues/drop?node=a {"queue":"n2@n2"}`, `^403 .*whose collector has left`},
+	{"POST /v1/queues/drop queue", `POST /v1/queues/drop?node=a {"queue":"n2@n2"}`, `^403 .*whose inbox has left`},
 	{"POST /v1/pause name", `POST /v1/pause {"kind":"collector","name":"n3@n3","for":"1d"}`, `^200 .*"name":"n3-[0-9a-f]+"`},
 	{"POST /v1/resume name", `POST /v1/resume {"kind":"collector","name":"n3"}`, `^204 `},
 

@@ -70,7 +70,7 @@ func TestSwappedInboxesMissNoFile(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer func() { _ = n.Close() }()
-				if st := n.Status(); st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "was the inbox of collector b") ||
+				if st := n.Status(); st.Status != httpapi.StatusStuck || !strings.Contains(st.Why, "was the directory of inbox b") ||
 					!strings.HasPrefix(st.Remedy, "restore the previous directory") {
 					t.Errorf("after the start: %+v", st)
 				}

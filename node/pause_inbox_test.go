@@ -206,7 +206,7 @@ func TestPauseThatStopsNoFileWarns(t *testing.T) {
 		for _, c := range []struct{ kind, name, remedy string }{
 			{httpapi.PauseCollector, "b", "pause collector b@b` on b"},
 			{httpapi.PauseQueue, "b@b", "pause collector b@b` on b"},
-			{httpapi.PauseQueue, "a@", "pause an outbox or a collector"}, // mode all has no unassigned files
+			{httpapi.PauseQueue, "a@", "pause an outbox or an inbox"}, // mode all has no unassigned files
 		} {
 			paused, err := a.adminClient().PauseAll(t.Context(), httpapi.PauseChange{Kind: c.kind, Name: c.name})
 			if err != nil || !strings.Contains(paused.Warning, c.remedy) {

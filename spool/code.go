@@ -109,7 +109,7 @@ var policies = map[Code]Policy{
 	CodeSilent: {SeverityNotice, "A shop that is switched off at night is normal, and looks like a shop that has failed. " +
 		"The codes cut-off and expect raise the alarm when there is evidence of a failure. " +
 		"A webhook and the alert RelaySiteSilent also report silence, because the operator can set its allowed duration there."},
-	CodeUnavailable: {SeverityNotice, "The collectors may be on sites that are switched off, and no file may be due. " +
+	CodeUnavailable: {SeverityNotice, "The inboxes may be on sites that are switched off, and no file may be due. " +
 		"An absent member and a stuck queue have their own codes."},
 
 	CodeDependent: {SeverityAdvice, "A site that is switched off learns of new members only when it returns."},

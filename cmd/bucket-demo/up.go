@@ -34,7 +34,7 @@ services. All processes listen only on 127.0.0.1:
   10091               gateway (POST /report)
   10092               demo page
   10093               process manager, used by 'bucket-demo status' and related commands
-  10100 and up        collectors
+  10100 and up        inboxes
 
 The command prints the URL of the demo page, and then reports only when a process
 dies, stops or restarts. A crashed process restarts after three seconds. To see the

@@ -15,22 +15,22 @@ func TestClustersAndCollectorsTables(t *testing.T) {
 		"GET /v1/members":  {members, members, members, "501 static-network"},
 	})
 	f.runAt(t, "clusters").check(t, 0,
-		`CLUSTER  MODE  KEY   COLLECTORS    FAILOVER`,
+		`CLUSTER  MODE  KEY   INBOXES       FAILOVER`,
 		`images   key   ^(.)  images on n2  never`,
 		`logs     all         l1`)
 	f.runAt(t, "collectors").check(t, 0,
-		`COLLECTOR     CLUSTER  ADDRESS         NODE  STATE`,
+		`INBOX         CLUSTER  ADDRESS         NODE  STATE`,
 		`images on n2  images   [::1]:10100     n2    active, unreachable`,
 		`l1            logs     10.0.0.9:10101        draining, separate program`)
 	f.runAt(t, "collectors", "--wide").check(t, 0,
-		`COLLECTOR          CLUSTER  ADDRESS         NODE  STATE`,
+		`INBOX              CLUSTER  ADDRESS         NODE  STATE`,
 		`images on n2 (i1)  images   [::1]:10100     n2    active, unreachable`,
 		`l1                 logs     10.0.0.9:10101        draining, separate program`)
 	// If the node cannot list the members, the table shows node ids instead of names.
 	f.runAt(t, "collectors").check(t, 0,
-		`COLLECTOR  CLUSTER  ADDRESS         NODE  STATE`,
-		`i1         images   [::1]:10100     id-2  active, unreachable`,
-		`l1         logs     10.0.0.9:10101        draining, separate program`)
+		`INBOX  CLUSTER  ADDRESS         NODE  STATE`,
+		`i1     images   [::1]:10100     id-2  active, unreachable`,
+		`l1     logs     10.0.0.9:10101        draining, separate program`)
 }
 
 func TestEmptyTablesPrintAMessage(t *testing.T) {
@@ -38,7 +38,7 @@ func TestEmptyTablesPrintAMessage(t *testing.T) {
 		"GET /v1/clusters": {`{"index":1,"clusters":{}}`}, "GET /v1/members": {`{"members":[]}`},
 	})
 	f.runAt(t, "clusters").check(t, 0, "there are no clusters")
-	f.runAt(t, "collectors").check(t, 0, "there are no collectors")
+	f.runAt(t, "collectors").check(t, 0, "there are no inboxes")
 }
 
 func TestClusterSetAndRemove(t *testing.T) {

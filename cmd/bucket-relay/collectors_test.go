@@ -40,9 +40,9 @@ func TestCollectorsRemoveReportsAHandover(t *testing.T) {
 		"DELETE /v1/clusters/images/collectors/i1": {""},
 	})
 	f.runAt(t, "collectors", "rm", "i1").
-		check(t, 0, "collector i1 passed to node id-3, which was waiting for it; do not repeat this command")
+		check(t, 0, "inbox i1 passed to node id-3, which was waiting for it; do not repeat this command")
 	f.runAt(t, "collectors", "rm", "i1", "--json").check(t, 0, "{", `  "handed_over_to": "id-3",`, `  "removed": "i1"`, "}")
-	f.runAt(t, "collectors", "rm", "i1").checkStderr(t, "cannot determine whether collector i1 passed")
+	f.runAt(t, "collectors", "rm", "i1").checkStderr(t, "cannot determine whether inbox i1 passed")
 }
 
 func TestCollectorsRemoveWarnsOfARunningInbox(t *testing.T) {
@@ -54,7 +54,7 @@ func TestCollectorsRemoveWarnsOfARunningInbox(t *testing.T) {
 			"POST /v1/clusters/images/collectors/i1/drain": {""},
 		})
 		got := f.runAt(t, "collectors", "rm", "i1")
-		got.check(t, 0, "collector i1 was removed, and has registered again")
+		got.check(t, 0, "inbox i1 was removed, and has registered again")
 		got.checkStderr(t, "will register again", "close DIRECTORY", want)
 		if isDrained := f.received("POST /v1/clusters/images/collectors/i1/drain"); isDrained != (state == "draining") {
 			t.Errorf("%s: received %q", state, f.requests)
@@ -68,7 +68,7 @@ func TestCollectorsRemoveAndDrain(t *testing.T) {
 		"DELETE /v1/clusters/images/collectors/i1":     {""},
 		"POST /v1/clusters/images/collectors/i1/drain": {""},
 	})
-	f.runAt(t, "collectors", "rm", "i1").check(t, 0, "collector i1 is removed")
+	f.runAt(t, "collectors", "rm", "i1").check(t, 0, "inbox i1 is removed")
 	f.runAt(t, "drain", "i1").check(t, 0, "inbox i1 is draining and receives no new files")
 	f.runAt(t, "drain", "i1", "--undo").check(t, 0, "inbox i1 is active again")
 	got := f.runAt(t, "collectors", "rm", "nobody")

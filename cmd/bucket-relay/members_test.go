@@ -109,8 +109,8 @@ func TestCompletionQueriesTheNode(t *testing.T) {
 	for command, want := range map[string]string{
 		"remove":               "n2\tfailed",
 		"leader transfer --to": "n2\tfailed",
-		"clusters rm":          "logs\tmode all, 1 collector",
-		"clusters set":         "images\tmode key, 1 collector",
+		"clusters rm":          "logs\tmode all, 1 inbox",
+		"clusters set":         "images\tmode key, 1 inbox",
 		"collectors rm":        "i1\tcluster images",
 		"drain":                "l1\tcluster logs",
 	} {

@@ -83,7 +83,7 @@ func TestQueueRejectsAmbiguousAndUnknownNames(t *testing.T) {
 		{[]string{"y@c1"}, 1, `there is no queue "y@c1"`},
 		{[]string{""}, 1, `there is no queue ""`},
 		{[]string{"x@c1", "--outbox", "o2"}, 1, `there is no queue "x@c1"`},
-		{[]string{"c1", "--to", "@c2"}, 2, "want an inbox of cluster x, CLUSTER@COLLECTOR or CLUSTER@"},
+		{[]string{"c1", "--to", "@c2"}, 2, "want an inbox of cluster x, CLUSTER@INBOX or CLUSTER@"},
 		{[]string{"c1", "--to", ""}, 2, "want an inbox"}, // an unset variable in a script
 		{nil, 2, "got 0 arguments; usage: bucket-relay queue move "},
 	} {

@@ -23,7 +23,7 @@ func goldenSnapshot(t *testing.T) (path, content string) {
 	return path, string(b)
 }
 
-const goldenContents = "network net-1 at revision 9, 2 clusters, 2 collectors, 1 node, 2 tokens"
+const goldenContents = "network net-1 at revision 9, 2 clusters, 2 inboxes, 1 node, 2 tokens"
 
 func TestSnapshotInspect(t *testing.T) {
 	path, _ := goldenSnapshot(t)
@@ -38,7 +38,7 @@ func TestSnapshotInspect(t *testing.T) {
 		`images   key   ^(.)  1m`,
 		`logs     all         default`,
 		``,
-		`COLLECTOR     CLUSTER  ADDRESS         NODE  STATE`,
+		`INBOX         CLUSTER  ADDRESS         NODE  STATE`,
 		`images on n1  images   10.0.0.1:10100  n1    draining`,
 		`l1            logs     10.0.0.9:9000         active, separate program`,
 		``,

@@ -120,7 +120,7 @@ func TestTokensAreListedAndRevoked(t *testing.T) {
 	got.checkStderr(t, "receive no more files", "  bucket-relay collectors rm far --addr "+f.url+"\n  bucket-relay collectors rm near --addr "+f.url+"\n")
 	got = f.runAt(t, "token", "revoke", "a1")
 	got.check(t, 0, "token a1 is revoked")
-	got.checkStderr(t, "cannot list the collectors", "token ls")
+	got.checkStderr(t, "cannot list the inboxes", "token ls")
 	f.runAt(t, "token", "revoke", "a1").check(t, 1)
 }
 

@@ -224,12 +224,12 @@ func (a *arguments) resolvePath() error {
 		return nil
 	}
 	if queue != "" {
-		return httpapi.Problemf(httpapi.ErrNotFound, "collector %.100q is in cluster %s, but the path has the cluster %.100q", name, found, cluster)
+		return httpapi.Problemf(httpapi.ErrNotFound, "inbox %.100q is in cluster %s, but the path has the cluster %.100q", name, found, cluster)
 	}
 	if fsm.CheckIdent(cluster) == nil && fsm.CheckIdent(r.PathValue("id")) == nil {
 		return nil // the leader may know an id that has not reached this node yet
 	}
-	return message.Errorf("%w: there is no collector %.100q; %s lists the collectors", httpapi.ErrNotFound, name, message.Run("collectors"))
+	return message.Errorf("%w: there is no inbox %.100q; %s lists the inboxes", httpapi.ErrNotFound, name, message.Run("collectors"))
 }
 
 // mayUseNames reports whether a request may select a collector by the name of its node. A node always means an id.

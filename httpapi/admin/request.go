@@ -86,7 +86,7 @@ func (r *Request) AuthorizeOwner(id, node string, external bool) error {
 	if external && node != "" && r.Authorize(httpapi.RightNode, node) == nil {
 		return nil
 	}
-	return httpapi.Problemf(httpapi.ErrForbidden, "collector %s belongs to node %q, and only that node may change it; if the node is gone, run %s",
+	return httpapi.Problemf(httpapi.ErrForbidden, "inbox %s belongs to node %q, and only that node may change it; if the node is gone, run %s",
 		id, node, message.RunOnMember("collectors rm", message.Word(id)))
 }
 

@@ -58,7 +58,7 @@ func (c *Client) askWith(
 		return nil, nil, queryRejection(to, resp, body)
 	}
 	if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != statesType {
-		return nil, nil, badStates(resp.StatusCode, "the response to a query does not come from a collector")
+		return nil, nil, badStates(resp.StatusCode, "the response to a query does not come from an inbox")
 	}
 	codes := stateCodes
 	if actionOf(req) != "" {
@@ -107,7 +107,7 @@ func queryRejection(to link.Endpoint, resp *http.Response, body []byte) *link.Er
 	fromCollector := strings.HasPrefix(p.Type, problemURN)
 	switch {
 	case fromCollector && p.Status == http.StatusMethodNotAllowed:
-		return &link.Error{Outcome: link.Refused, Status: p.Status, Code: link.CodeNotAcknowledged, Detail: "the collector does not acknowledge processed files", Err: p}
+		return &link.Error{Outcome: link.Refused, Status: p.Status, Code: link.CodeNotAcknowledged, Detail: "the inbox does not acknowledge processed files", Err: p}
 	case isNodeRejection(resp, body) && mayBeLegacy(to):
 		return ErrLegacyNotAcknowledged
 	case !fromCollector && !mayFollowForwarding(p.Status):

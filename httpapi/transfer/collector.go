@@ -360,9 +360,9 @@ func (c *Collector) checkTo(r *http.Request) error {
 	case own == "":
 		return fmt.Errorf("%w: the node has not joined a network yet", httpapi.ErrUnavailable)
 	case network != own:
-		return fmt.Errorf("%w: this collector belongs to another network", httpapi.ErrWrongCollector)
+		return fmt.Errorf("%w: this inbox belongs to another network", httpapi.ErrWrongCollector)
 	case id != c.cfg.ID && (id != c.cfg.Former || id == ""):
-		return fmt.Errorf("%w: this is collector %s", httpapi.ErrWrongCollector, c.cfg.ID)
+		return fmt.Errorf("%w: this is inbox %s", httpapi.ErrWrongCollector, c.cfg.ID)
 	}
 	return nil
 }
@@ -397,7 +397,7 @@ func (c *Collector) checkPauseFor(r *http.Request) error {
 func (c *Collector) checkName(name string) error {
 	if !c.cfg.Subdirectories && strings.Contains(name, "/") {
 		add := message.Run("add").With("--collect", message.Word(cmp.Or(c.cfg.Cluster, "CLUSTER"))).With("--subdirectories")
-		return message.Errorf("%w: the name contains a slash, which this collector accepts only with `subdirectories: true`; "+
+		return message.Errorf("%w: the name contains a slash, which this inbox accepts only with `subdirectories: true`; "+
 			"run %s on its node", spool.ErrName, add.Mention())
 	}
 	return nil
@@ -407,7 +407,7 @@ func (c *Collector) checkName(name string) error {
 // watermarks to the inbox. It returns the offer's idempotency key as the inbox knows it.
 func (c *Collector) check(o link.Offer, keys keySpace) (scopedKey string, err error) {
 	if o.Cluster != "" && c.cfg.Cluster != "" && o.Cluster != c.cfg.Cluster {
-		return "", fmt.Errorf("%w: this collector serves cluster %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
+		return "", fmt.Errorf("%w: this inbox serves cluster %s", httpapi.ErrWrongCluster, c.cfg.Cluster)
 	}
 	if hops := strings.Count(o.Hops, ",") + 1; hops > maxHops {
 		return "", fmt.Errorf("%w: the file has passed %d nodes, and the limit is %d", httpapi.ErrTooManyHops, hops, maxHops)

@@ -86,7 +86,7 @@ func statesIn(in Inbox, keys []string) ([]spool.Processing, error) {
 		if _, err := in.Knows(keys[0]); err != nil {
 			return nil, unavailable(err)
 		}
-		return nil, httpapi.Problemf(httpapi.ErrMethod, "this collector does not have the setting `acknowledge: processed`")
+		return nil, httpapi.Problemf(httpapi.ErrMethod, "this inbox does not have the setting `acknowledge: processed`")
 	}
 	states, err := in.States(keys)
 	if err != nil {

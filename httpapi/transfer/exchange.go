@@ -331,7 +331,7 @@ func (x *exchange) failed(address string, err error) *link.Error {
 		errors.Is(err, errBodyStarted) && x.try.Load().conn.Stalled():
 		e.Code = link.CodeStalled
 		if x.exposed.Load() {
-			e.Detail = "the collector stopped reading the request, or the link is down"
+			e.Detail = "the inbox stopped reading the request, or the link is down"
 		}
 	}
 	return e

@@ -92,7 +92,7 @@ func (c *Client) Act(
 		return nil, queryRejection(to, resp, body)
 	}
 	if resp.Header.Get("Content-Type") != jobsType {
-		return nil, badStates(resp.StatusCode, "the response to a query does not come from a collector")
+		return nil, badStates(resp.StatusCode, "the response to a query does not come from an inbox")
 	}
 	inOrderSent, err := decodeJobs(action, query, body, len(keys))
 	if err != nil {

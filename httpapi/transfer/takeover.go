@@ -28,7 +28,7 @@ const (
 )
 
 // ErrNoTakeover is returned when a collector cannot be asked for its existing files.
-var ErrNoTakeover = errors.New("the collector or a proxy rejects the method " + methodAsk)
+var ErrNoTakeover = errors.New("the inbox or a proxy rejects the method " + methodAsk)
 
 // takeoverQuery is the body of a request.
 type takeoverQuery struct {
@@ -103,7 +103,7 @@ func decodeMatches(body []byte, files []spool.Candidate) (spool.Matches, error) 
 // checkMatches checks that each file has a result that fits its query. The results in others are valid for any file.
 func checkMatches(m spool.Matches, files []spool.Candidate, others ...spool.Match) error {
 	if len(m.Files) != len(files) {
-		return fmt.Errorf("the collector returned %d results for %d files", len(m.Files), len(files))
+		return fmt.Errorf("the inbox returned %d results for %d files", len(m.Files), len(files))
 	}
 	for i, match := range m.Files {
 		positive := spool.MatchSame
@@ -112,7 +112,7 @@ func checkMatches(m spool.Matches, files []spool.Candidate, others ...spool.Matc
 		}
 		isCommon := match == positive || match == spool.MatchNone || match == spool.MatchPending
 		if !isCommon && !slices.Contains(others, match) {
-			return fmt.Errorf("the collector returned the invalid result %.20q", match)
+			return fmt.Errorf("the inbox returned the invalid result %.20q", match)
 		}
 	}
 	return nil

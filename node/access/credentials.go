@@ -110,7 +110,7 @@ func openClientCredentials(c Config) (*clientCredentials, error) {
 	cc.setFallback(string(c.Settings.Security.TokenInFile))
 	cc.setTokenPath(c.Settings.Security.TokenFile)
 	if err := cc.loadOrCreate(path); err != nil {
-		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's collectors from the network and delete the file to start as a new node", path, err)
+		return nil, fmt.Errorf("%s: %w; restore the file, or remove this node's inboxes from the network and delete the file to start as a new node", path, err)
 	}
 	return cc, c.Identity.Become(cc.key.ID())
 }
@@ -384,5 +384,5 @@ func (cc *clientCredentials) checkOwnRight(ctx context.Context, cluster string) 
 	if from := peerOf(ctx); from.opened.Before(own.since) {
 		from.abort()
 	}
-	return fmt.Errorf("%w: the collector's own token %s lacks %s%s", httpapi.ErrUnavailable, own.token.ID, keyring.ScopeCollect, cluster)
+	return fmt.Errorf("%w: the inbox's own token %s lacks %s%s", httpapi.ErrUnavailable, own.token.ID, keyring.ScopeCollect, cluster)
 }

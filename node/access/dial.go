@@ -95,7 +95,7 @@ func (c *Control) checkReceiver(conn net.Conn, node, hostPort string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the table no longer lists the collector at %s", hostPort)
+	return fmt.Errorf("the table no longer lists the inbox at %s", hostPort)
 }
 
 // recordedScopes is like [Records.TokenScopes], but returns nil on a node without records.

@@ -127,7 +127,7 @@ func (c Config) Listeners() []Listener {
 		if isHost(col.Address) && !c.Network.Tunnel {
 			path := fmt.Sprintf("collectors[%d]", i)
 			at := c.At(path+".address", path+".port", path)
-			ls = append(ls, Listener{Role: "the collector", Host: col.Address, Port: col.Port, At: at})
+			ls = append(ls, Listener{Role: "the inbox", Host: col.Address, Port: col.Port, At: at})
 		}
 	}
 	return ls

@@ -227,7 +227,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 	col := c.Collectors[i]
 	k := c.checker(ps, fmt.Sprintf("collectors[%d]", i))
 	if col.Cluster == "" {
-		k.missing("cluster", "set it to the cluster whose files this collector receives")
+		k.missing("cluster", "set it to the cluster whose files this inbox receives")
 	} else {
 		k.identifier("cluster", string(col.Cluster))
 	}
@@ -245,7 +245,7 @@ func (c Config) checkCollector(ps *Problems, i int) {
 		for j, other := range c.Collectors[:i] {
 			if col.ID == other.ID {
 				path := fmt.Sprintf("collectors[%d]", j)
-				k.problem("id", "give each collector a unique id", "id %s is already used by another collector%s", quote(string(col.ID)), onLine(c.At(path+".id", path)))
+				k.problem("id", "give each inbox a unique id", "id %s is already used by another inbox%s", quote(string(col.ID)), onLine(c.At(path+".id", path)))
 			}
 		}
 	}
@@ -303,8 +303,8 @@ func (c Config) checkListing(k checker, col Collector) {
 	}
 	if col.ID == "" {
 		if !k.given("id") {
-			k.problem("", "set id to the collector's id in the static file",
-				"id is missing, and %s does not list exactly one matching collector in cluster %s", c.Network.Static, col.Cluster)
+			k.problem("", "set id to the inbox's id in the static file",
+				"id is missing, and %s does not list exactly one matching inbox in cluster %s", c.Network.Static, col.Cluster)
 		}
 		return
 	}
@@ -312,12 +312,12 @@ func (c Config) checkListing(k checker, col Collector) {
 	switch {
 	case !ok:
 		k.problem("id", fmt.Sprintf("add it to that file: %s: [ { id: %s, address: %s, port: %d } ]", col.Cluster, col.ID, col.Address, max(col.Port, 10100)),
-			"%s does not list collector %s", c.Network.Static, quote(string(col.ID)))
+			"%s does not list inbox %s", c.Network.Static, quote(string(col.ID)))
 	case listed.Cluster != col.Cluster:
-		k.problem("cluster", "use the same cluster in both files", "%s lists collector %s in cluster %s, not in %s", c.Network.Static, col.ID, listed.Cluster, col.Cluster)
+		k.problem("cluster", "use the same cluster in both files", "%s lists inbox %s in cluster %s, not in %s", c.Network.Static, col.ID, listed.Cluster, col.Cluster)
 	case listed.Port != col.Port:
 		k.problem("port", "use the same port in both files, or remove port here",
-			"%s lists collector %s with port %d, not %d", c.Network.Static, col.ID, listed.Port, col.Port)
+			"%s lists inbox %s with port %d, not %d", c.Network.Static, col.ID, listed.Port, col.Port)
 	}
 }
 

@@ -97,7 +97,7 @@ func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts, ordered bool
 	if !ok {
 		c.Note = "unknown cluster, so the file waits"
 		if t.Index == 0 { // no static table, and Explain does not query the network
-			c.Note = "its collectors are known only to the running network"
+			c.Note = "its inboxes are known only to the running network"
 		}
 		return c
 	}
@@ -108,23 +108,23 @@ func choice(t fsm.Table, name fsm.ClusterName, f routing.FileFacts, ordered bool
 		}
 	}
 	if len(c.Collectors) == 0 {
-		c.Note = "no collector accepts new files, so the file waits"
+		c.Note = "no inbox accepts new files, so the file waits"
 		return c
 	}
 	switch c.Mode {
 	case fsm.ModeAll:
-		c.Note = "each collector gets a copy"
+		c.Note = "each inbox gets a copy"
 	case fsm.ModeOne:
-		c.Note = "one of these collectors gets the file"
+		c.Note = "one of these inboxes gets the file"
 		if ordered {
-			c.Note = "all files of the ordered outbox go to the same one of these collectors"
+			c.Note = "all files of the ordered outbox go to the same one of these inboxes"
 		}
 	case fsm.ModeKey:
 		c.Key = routing.KeyOf(cl, f.Name)
 		slices.SortStableFunc(c.Collectors, routing.Prefer(c.Key))
-		c.Note = fmt.Sprintf("the first available collector gets the file (routing key %s)", quote(c.Key))
+		c.Note = fmt.Sprintf("the first available inbox gets the file (routing key %s)", quote(c.Key))
 		if ordered {
-			c.Note = fmt.Sprintf("the first collector gets the file, even while it is unavailable (routing key %s)", quote(c.Key))
+			c.Note = fmt.Sprintf("the first inbox gets the file, even while it is unavailable (routing key %s)", quote(c.Key))
 		}
 	}
 	return c
@@ -201,11 +201,11 @@ func (c Config) checkTests(ps *Problems) {
 		}
 		switch {
 		case len(c.Uploaders) == 0:
-			k.problem("", "add an uploader or remove the test", "the test needs an outbox, but no uploaders are configured")
+			k.problem("", "add an outbox under uploaders or remove the test", "the test needs an outbox, but none is configured")
 		case t.Outbox == "" && len(c.Uploaders) > 1:
-			k.problem("", "set it to the name or spool path of an uploader", "outbox is missing from the test, and there are %d outboxes", len(c.Uploaders))
+			k.problem("", "set it to the name or spool path of an outbox", "outbox is missing from the test, and there are %d outboxes", len(c.Uploaders))
 		case t.Outbox != "" && c.outbox(t.Outbox) < 0:
-			k.problem("outbox", "use the name or spool path of an uploader", "unknown outbox %s", quote(t.Outbox))
+			k.problem("outbox", "use the name or spool path of an outbox", "unknown outbox %s", quote(t.Outbox))
 		}
 	}
 }

@@ -46,9 +46,9 @@ func routedConfig(t *testing.T, tests string) Config {
 func TestExplainShowsRuleAndCollectors(t *testing.T) {
 	c := routedConfig(t, "")
 	for name, want := range map[string]string{
-		"a.json": "a.json in gateway: routed by rule 1 (match '\\.json$')\n  every (all): a, b: each collector gets a copy",
+		"a.json": "a.json in gateway: routed by rule 1 (match '\\.json$')\n  every (all): a, b: each inbox gets a copy",
 		"a.lost": "a.lost in gateway: routed by rule 3 (match '\\.lost$')\n  nowhere: unknown cluster, so the file waits",
-		"a.idle": "a.idle in gateway: routed by rule 4 (match '\\.idle$'), with high priority\n  drained: no collector accepts new files, so the file waits",
+		"a.idle": "a.idle in gateway: routed by rule 4 (match '\\.idle$'), with high priority\n  drained: no inbox accepts new files, so the file waits",
 		"a.txt":  "a.txt in gateway: not sent: no rule matches the name",
 		"_a.log": "_a.log in gateway: not sent: the filter '^[^_]' does not match the name",
 		"a.tmp":  "a.tmp in gateway: not sent: the suffix .tmp marks an unfinished upload",

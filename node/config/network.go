@@ -361,7 +361,7 @@ func (c Config) tunnelWarnings(ps *Problems) {
 		k := c.checker(ps, fmt.Sprintf("collectors[%d]", i))
 		for _, key := range []string{"address", "port"} {
 			if k.given(key) {
-				k.problem(key, "remove it", "%s has no effect, because a collector opens no port with network.tunnel", key)
+				k.problem(key, "remove it", "%s has no effect, because an inbox opens no port with network.tunnel", key)
 			}
 		}
 	}

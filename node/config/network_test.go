@@ -129,9 +129,9 @@ func TestNetworkWarnings(t *testing.T) {
 		listeners + "network: { bootstrap_expect: 3, join: ['10.0.0.1:10090'] }\n":                  {"join lists no other node"},
 		listeners + "network: { join: ['10.0.0.1:10090'] }\n":                                       {"join lists no other node"},
 		listeners + "network: { join: [n2:10090] }\nadvertise: localhost\n":                         {"advertise is localhost"},
-		listeners + "network: { join: [n2:10090] }\ncollectors: [ { cluster: c, spool: in } ]\n":    {"the collector listens on 127.0.0.1:0"},
+		listeners + "network: { join: [n2:10090] }\ncollectors: [ { cluster: c, spool: in } ]\n":    {"the inbox listens on 127.0.0.1:0"},
 		"network: { join: [n2:10090] }\n":                                                           {"http listens on 127.0.0.1:10088", "raft listens", "gossip listens"},
-		"network: { servers: [http://n2] }\ncollectors: [ { cluster: c, spool: in } ]\n":            {"the collector listens on 127.0.0.1:0"},
+		"network: { servers: [http://n2] }\ncollectors: [ { cluster: c, spool: in } ]\n":            {"the inbox listens on 127.0.0.1:0"},
 		"network: { servers: ['http://127.0.0.1:1'] }\ncollectors: [ { cluster: c, spool: in } ]\n": nil,
 	} {
 		c := mustLoad(t, dir, text+uploader)
@@ -164,7 +164,7 @@ func TestHiddenListenersFindsNamesThatResolveToLoopback(t *testing.T) {
 func TestExplainWithoutAStaticFile(t *testing.T) {
 	dir := configDir(t)
 	c := mustLoad(t, dir, "uploaders: [ { spool: out, nexthop: '\"c9\"' } ]\ntests: [ { name: a, cluster: c9 } ]\n")
-	want := fmt.Sprintf("a in %s: routed by the expression\n  c9: its collectors are known only to the running network", filepath.Join(dir, "out"))
+	want := fmt.Sprintf("a in %s: routed by the expression\n  c9: its inboxes are known only to the running network", filepath.Join(dir, "out"))
 	if routes := Explain(c, routing.FileFacts{Name: "a"}); len(routes) != 1 || routes[0].String() != want {
 		t.Errorf("got %v, want %s", routes, want)
 	}

@@ -81,7 +81,7 @@ func (s staticReader) clusters(n ast.Node, path string) {
 		case *ast.SequenceNode, *ast.NullNode:
 			collectors(n, path)
 		default:
-			s.wrongType(n, path, "a list of collectors, or a mapping with mode and collectors")
+			s.wrongType(n, path, "a list of inboxes, or a mapping with mode and collectors")
 		}
 		fsm.SortCollectors(c.Collectors)
 		s.table.Clusters[c.Name] = c
@@ -106,10 +106,10 @@ func (s staticReader) collector(cluster fsm.ClusterName, n ast.Node, path string
 		return c, false
 	}
 	if line, ok := s.ids[c.ID]; ok {
-		s.problems.add(at, "give each collector a unique id", "id %s is already used by the collector on line %d", quote(string(c.ID)), line)
+		s.problems.add(at, "give each inbox a unique id", "id %s is already used by the inbox on line %d", quote(string(c.ID)), line)
 	}
 	if line, ok := s.addrs[c.HostPort()]; ok {
-		s.problems.add(at, "give each collector its own port", "%s is already used by the collector on line %d", c.HostPort(), line)
+		s.problems.add(at, "give each inbox its own port", "%s is already used by the inbox on line %d", c.HostPort(), line)
 	}
 	s.ids[c.ID] = at.line
 	s.addrs[c.HostPort()] = at.line
@@ -120,21 +120,21 @@ func (s staticReader) checkCollector(c fsm.Collector, at Position) {
 	const remedy = "use the form { id: ID, address: HOST, port: 10100 }"
 	switch {
 	case c.ID == "":
-		s.problems.add(at, remedy, "id is missing from the collector")
+		s.problems.add(at, remedy, "id is missing from the inbox")
 	case fsm.CheckIdent(string(c.ID)) != nil:
 		s.problems.add(at, remedyIdent, "id %s is not a valid name", quote(string(c.ID)))
 	}
 	switch {
 	case c.Address == "":
-		s.problems.add(at, remedy, "address is missing from the collector")
+		s.problems.add(at, remedy, "address is missing from the inbox")
 	case !isHost(c.Address):
 		s.problems.add(at, "use an IP address or a DNS name, without a port", "address %s is not an IP address or host name", quote(c.Address))
 	case isEveryInterface(c.Address):
-		s.problems.add(at, "use an address of the collector's machine", "uploaders cannot connect to address %s", c.Address)
+		s.problems.add(at, "use an address of the inbox's machine", "senders cannot connect to address %s", c.Address)
 	}
 	switch {
 	case c.Port == 0:
-		s.problems.add(at, remedy, "port is missing from the collector")
+		s.problems.add(at, remedy, "port is missing from the inbox")
 	case c.Port < 1 || c.Port > 65535:
 		s.problems.add(at, "use a number from 1 to 65535", "port %d is out of range", c.Port)
 	}

@@ -248,7 +248,7 @@ func (c Config) checkUploader(ps *Problems, i int) {
 		k.identifier("name", u.Name)
 		for j, other := range c.Uploaders[:i] {
 			if u.Name == other.Name {
-				k.problem("name", "give each uploader a unique name", "name %s is already used by another uploader%s", quote(u.Name), onLine(c.At(fmt.Sprintf("uploaders[%d].name", j))))
+				k.problem("name", "give each outbox a unique name", "name %s is already used by another outbox%s", quote(u.Name), onLine(c.At(fmt.Sprintf("uploaders[%d].name", j))))
 			}
 		}
 	}

@@ -156,7 +156,7 @@ func TestRemovedMemberSaysThatItMayHaveMissedFiles(t *testing.T) {
 		f.wantProblems("n1")
 		f.start("n2")
 		f.awaitReady("n2")
-		wantText(t, strings.Join(f.nodes["n2"].Status().Warnings, "\n"), "collector c1 was removed", "may have missed files")
+		wantText(t, strings.Join(f.nodes["n2"].Status().Warnings, "\n"), "inbox c1 was removed", "may have missed files")
 	})
 }
 

@@ -129,7 +129,7 @@ func (m *Member) checkCluster(b fsm.CollectorPut) error {
 	if !known || old.Node != "" || sameAddress {
 		return nil
 	}
-	return message.Errorf("%w: collector id %s belongs to %s in cluster %s; choose another id, or first run %s",
+	return message.Errorf("%w: inbox id %s belongs to %s in cluster %s; choose another id, or first run %s",
 		httpapi.ErrConflict, b.ID, old.HostPort(), old.Cluster, message.RunOnMember("collectors rm", message.Word(string(b.ID))))
 }
 
@@ -195,16 +195,16 @@ func (q *quota) admit(state *fsm.FSM, put fsm.CollectorPut, site string) (done f
 	ofNode, ofToken := q.countLocked(state.View().Table, put)
 	grant, _ := state.View().Table.Grant(put.Token)
 	isForOneSite := put.Token != "" && site != "" && !grant.IsForWorkers()
-	remedy := message.Format("remove unused collectors with %s", message.RunOnMember("collectors rm"))
+	remedy := message.Format("remove unused inboxes with %s", message.RunOnMember("collectors rm"))
 	switch {
 	case isClient && ofNode >= maxSiteCollectors:
-		return nil, message.Errorf("%w: this node has reached the limit of %d collectors for a client node; %s, or move some to another site",
+		return nil, message.Errorf("%w: this node has reached the limit of %d inboxes for a client node; %s, or move some to another site",
 			httpapi.ErrForbidden, maxSiteCollectors, remedy)
 	case isForOneSite && ofToken >= maxSiteCollectors:
-		return nil, message.Errorf("%w: token %s of site %s has reached the limit of %d collectors; %s, or give each machine its own invitation",
+		return nil, message.Errorf("%w: token %s of site %s has reached the limit of %d inboxes; %s, or give each machine its own invitation",
 			httpapi.ErrForbidden, put.Token, site, maxSiteCollectors, remedy)
 	case put.Token != "" && ofToken >= maxTokenCollectors:
-		return nil, message.Errorf("%w: token %s has reached the limit of %d collectors; %s, or use another token",
+		return nil, message.Errorf("%w: token %s has reached the limit of %d inboxes; %s, or use another token",
 			httpapi.ErrForbidden, put.Token, maxTokenCollectors, remedy)
 	}
 	q.pending = append(q.pending, &put)

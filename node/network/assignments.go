@@ -49,7 +49,7 @@ type assignmentBatch struct {
 func openAssignments(dir string, backlog *datadir.Backlog) (*assignments, error) {
 	given, err := datadir.OpenDeferredIndex[assignment](filepath.Join(dir, datadir.CollectorsFile), "collectors", backlog)
 	if err != nil {
-		return nil, fmt.Errorf("%w; restore the file, or set id and port for every collector in the configuration and remove the file", err)
+		return nil, fmt.Errorf("%w; restore the file, or set id and port for every inbox in the configuration and remove the file", err)
 	}
 	for inbox, a := range given.All() {
 		if fsm.CheckIdent(string(a.ID)) != nil || a.Port < 0 || a.Port > 65535 {

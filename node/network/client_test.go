@@ -432,7 +432,7 @@ func TestClientExplainsACollectorsPortAmongItsServers(t *testing.T) {
 		})
 		c := clientOf(t, server)
 		eventually(t, "the client names the server", func() (bool, string) {
-			return strings.Contains(c.follower.status(), strings.TrimPrefix(server.url, "http://")+" may be a collector's port"), c.follower.status()
+			return strings.Contains(c.follower.status(), strings.TrimPrefix(server.url, "http://")+" may be an inbox's port"), c.follower.status()
 		})
 	})
 }

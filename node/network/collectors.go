@@ -105,7 +105,7 @@ func (cs *Collectors) FollowMoves(change InboxChange) ([]Move, error) {
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("store the new paths of the collectors: %w", err)
+		return nil, fmt.Errorf("store the new paths of the inboxes: %w", err)
 	}
 	for _, m := range moves {
 		cs.log.Info("inbox has a new path and keeps its collector", "collector", m.Collector, "from", m.From, "to", m.To)
@@ -171,7 +171,7 @@ func (cs *Collectors) assignIDs() error {
 		all = append(all, cs.newRegistrar(c))
 	}
 	if err := cs.assignments.assignIDs(all...); err != nil {
-		return fmt.Errorf("store the ids of the collectors: %w", err)
+		return fmt.Errorf("store the ids of the inboxes: %w", err)
 	}
 	return nil
 }
@@ -271,7 +271,7 @@ func (cs *Collectors) conflictFault(r *registrar) spool.Condition {
 		if !hasLasted {
 			return spool.Condition{}
 		}
-		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("give the collector another `port`, or remove the collector that has the address with %s",
+		return spool.Stuck(spool.CodeUnregistered, reason, message.Format("give the inbox another `port`, or remove the inbox that has the address with %s",
 			message.RunOnMember("collectors rm", message.Choice("ID"))))
 	}
 	if !hasLasted && !keyring.IsClient(holder.Node) { // only an operator can take a collector from a client node with a token
@@ -288,14 +288,15 @@ func (cs *Collectors) conflictFault(r *registrar) spool.Condition {
 		owner = m.peer.DisplayName(owner)
 	}
 	return spool.Stuck(spool.CodeUnregistered, reason, message.Format("if %s replaces node %s, run %s while %s runs; "+
-		"otherwise give the collector another `id`", message.ThisNode(), owner, message.RunOnMember("collectors rm", message.CollectorID(id)), message.ThisNode()))
+		"otherwise give the inbox another `id`",
+		message.ThisNode(), owner, message.RunOnMember("collectors rm", message.CollectorID(id)), message.ThisNode()))
 }
 
 // warnOfDelisted adds a warning to the status for each inbox that checkDelisted has found.
 func (cs *Collectors) warnOfDelisted(st *httpapi.Status) {
 	for _, r := range cs.registrars.all() {
 		if at := r.delisted.Load(); at != nil && time.Since(*at) < delistedWarningTime {
-			st.Warn(message.Format("collector %s was removed from the table while %s was down, and may have missed files until %s; "+
+			st.Warn(message.Format("inbox %s was removed from the table while %s was down, and may have missed files until %s; "+
 				"senders with an archive can repeat them, see %s", message.Inbox(r.stored().ID), message.ThisNode(), formatTime(*at),
 				message.Run("resend").With("--help").Mention()))
 		}

@@ -207,7 +207,7 @@ func (f *follower) poll(ctx context.Context) error {
 		return f.onForeign(ctx, c)
 	}
 	if errors.Is(err, httpapi.ErrMethod) { // a collector takes the path for a file's name, and rejects GET
-		return fmt.Errorf("%s may be a collector's port (%w); network.servers needs a member's http port, by default 10088", c.Addr(), err)
+		return fmt.Errorf("%s may be an inbox's port (%w); network.servers needs a member's http port, by default 10088", c.Addr(), err)
 	}
 	if err != nil || doc == nil {
 		return err

@@ -71,7 +71,7 @@ func (l LoopbackCheck) AdoptionRemedy() message.Text {
 	if !l.adoption() {
 		return nil
 	}
-	return message.Format("the files are kept; if %s replaces the only member of the collector's network, run %s", message.ThisNode(), message.Run("sites adopt"))
+	return message.Format("the files are kept; if %s replaces the only member of the inbox's network, run %s", message.ThisNode(), message.Run("sites adopt"))
 }
 
 // AbsenceRemedy returns the remedy for a queue whose collector belongs to an absent member. It returns nil for any other
@@ -113,7 +113,7 @@ func (l LoopbackCheck) Unreached(cluster fsm.ClusterName, id fsm.CollectorID, si
 	if _, isAbsent := absent[id]; !l.network.unreached.observe(connectFailure{id, since}, isAbsent, lastContact, now) {
 		return spool.Condition{}
 	}
-	remedy := message.Of("if the collector's node is behind NAT or a firewall, set `network.tunnel: true` there and restart it; " +
+	remedy := message.Of("if the inbox's node is behind NAT or a firewall, set `network.tunnel: true` there and restart it; " +
 		"otherwise open that port, or correct its `advertise`")
 	if c.Tunneled() {
 		remedy = message.Format("run %s, which shows why its tunnel is not open", message.RunAtCollector(id, "status"))
@@ -127,7 +127,7 @@ func loopbackFault(c fsm.Collector, owner message.Text) spool.Condition {
 		orTunnel = "; or, behind NAT, set `network.tunnel: true` and restart"
 	}
 	return spool.Stuck(spool.CodeAddress,
-		message.Format("collector %s is registered at the loopback address %s, which nodes on other hosts cannot reach", message.CollectorID(c.ID), c.HostPort()),
+		message.Format("inbox %s is registered at the loopback address %s, which nodes on other hosts cannot reach", message.CollectorID(c.ID), c.HostPort()),
 		message.Format("on %s, set the `address` of %s to an address that the other hosts can reach, and reload%s", owner, message.Collector(c.ID, ""), orTunnel))
 }
 

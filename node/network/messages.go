@@ -83,7 +83,7 @@ func (f *lastFailure) set(reason string, err error) {
 	case keyring.IsProxyFault(err):
 		f.condition = spool.Stuck(spool.CodeNetwork, reason, site.RemedyPassThrough)
 	case errors.Is(err, httpapi.ErrOutdated):
-		f.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the collector then registers by itself")
+		f.condition = spool.Stuck(spool.CodeNetwork, reason, "upgrade those members; the inbox then registers by itself")
 	case site.IsUnsent(err):
 		f.condition = spool.Waiting(spool.CodeNetwork, reason, remedyUnsent)
 	default:

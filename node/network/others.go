@@ -196,7 +196,7 @@ func (n *Network) remotePeers() (peers []remotePeer) {
 	}
 	for _, server := range n.cfg.Network.Servers {
 		if u, err := url.Parse(server); err == nil && isRemote(u.Hostname()) {
-			peers = append(peers, remotePeer{name: "the collector's node"})
+			peers = append(peers, remotePeer{name: "the inbox's node"})
 		}
 	}
 	if m, _ := n.parts(); m != nil {

@@ -83,7 +83,7 @@ func (r *registrar) store(a assignment) error { return r.assignments.set(r.cfg.S
 func (r *registrar) begin(ctx context.Context) error {
 	if stored := r.stored(); r.initialAssignment(stored) != stored {
 		if err := r.assignments.assignIDs(r); err != nil {
-			return fmt.Errorf("collector %s: %w", r.initialAssignment(stored).ID, err)
+			return fmt.Errorf("inbox %s: %w", r.initialAssignment(stored).ID, err)
 		}
 	}
 	known := r.stored()
@@ -247,7 +247,7 @@ func (r *registrar) register(ctx context.Context) (uint64, error) {
 		r.skipPort()
 		return 0, errors.Join(err, r.close(ctx))
 	case errors.Is(err, httpapi.ErrConflict) && known.Former != "":
-		return 0, message.Errorf("%w; this collector's id was %s before; once no files are queued for that id, run %s",
+		return 0, message.Errorf("%w; this inbox's id was %s before; once no files are queued for that id, run %s",
 			err, known.Former, message.RunOnMember("collectors rm", message.Word(string(known.Former))))
 	case errors.Is(err, httpapi.ErrConflict) && r.cfg.ID == "":
 		// If freeID cannot free the id, an operator must. The error names the id's owner.

@@ -128,7 +128,7 @@ func (s *registrarSet) drop(ctx context.Context, inbox string) error {
 	r := s.registrars[i]
 	if r.end == nil {
 		s.mu.Unlock()
-		return fmt.Errorf("%w: collector %s has not started to register yet", httpapi.ErrUnavailable, r.effective.ID)
+		return fmt.Errorf("%w: inbox %s has not started to register yet", httpapi.ErrUnavailable, r.effective.ID)
 	}
 	r.end()
 	s.mu.Unlock()

@@ -216,7 +216,7 @@ func (m *Member) serveDeleteCollector(w http.ResponseWriter, r *admin.Request) e
 		return err
 	}
 	if isListed && m.alive()(before) {
-		w.Header().Set(httpapi.HeaderWarning, "the collector will register again, without a drain, unless its inbox is closed or its node is stopped; to only stop new files, drain it")
+		w.Header().Set(httpapi.HeaderWarning, "the inbox will register again, without a drain, unless it is closed or its node is stopped; to only stop new files, drain it")
 	}
 	return m.tables.respondChanged(w, r, "collector removed", r.PathValue("id"))
 }
@@ -294,7 +294,7 @@ func (m *Member) checkCurrentOwner(r *admin.Request, cluster, id string) error {
 	if c, listed := table.Clusters[fsm.ClusterName(cluster)].Collector(fsm.CollectorID(id)); listed {
 		return r.AuthorizeOwner(id, c.Node, c.External)
 	}
-	return httpapi.Problemf(httpapi.ErrNotFound, "there is no collector %q in cluster %q", id, cluster)
+	return httpapi.Problemf(httpapi.ErrNotFound, "there is no inbox %q in cluster %q", id, cluster)
 }
 
 // A client may edit the result of a GET for a cluster or collector and send it back with PUT. Such
@@ -314,7 +314,7 @@ func (n *Network) checkClusterReadOnly(r *admin.Request, c httpapi.ClusterChange
 		x.NodeName = y.NodeName // the table itself has no names
 		return x == y
 	}) {
-		return httpapi.Problemf(httpapi.ErrConflict, "the field collectors is read-only and differs from the cluster's current collectors: omit it, or change each collector at its own path")
+		return httpapi.Problemf(httpapi.ErrConflict, "the field collectors is read-only and differs from the cluster's current inboxes: omit it, or change each inbox at its own path")
 	}
 	return nil
 }

@@ -119,7 +119,7 @@ func TestChainThatWaitsIsNeverSilent(t *testing.T) {
 		reason string
 	}{
 		"a new output":       {waiting(ago(0), ago(9), ""), spool.StatusOK, ""},
-		"a slow consumer":    {waiting(ago(9), ago(0), ""), spool.StatusWaiting, "next collector"},
+		"a slow consumer":    {waiting(ago(9), ago(0), ""), spool.StatusWaiting, "next inbox"},
 		"no node":            {waiting(ago(1.1), ago(9), "no node"), spool.StatusWaiting, "no node"},
 		"no node for long":   {waiting(ago(9), ago(9), "no node"), spool.StatusStuck, "no node"},
 		"a frozen runner":    {waiting(ago(9), ago(2), ""), spool.StatusStuck, "stopped checking"},

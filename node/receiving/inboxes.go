@@ -146,17 +146,17 @@ func (in *Inboxes) Open(
 	col.role.Store(in.newRole(col, c))
 	in.checkOne(col, diskguard.OpenWait)
 	if err := col.role.Load().inbox.Load().Err(); exclusive && errors.Is(err, spool.ErrLocked) {
-		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), col.closeInbox())
+		return nil, errors.Join(fmt.Errorf("inbox %s: %w", c.ID, err), col.closeInbox())
 	}
 	listeners, err := in.listeners(context.WithoutCancel(ctx), col) // the inbox may have used up the caller's time
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("collector %s: %w", c.ID, err), col.closeInbox())
+		return nil, errors.Join(fmt.Errorf("inbox %s: %w", c.ID, err), col.closeInbox())
 	}
 	col.server = access.NewServer(context.Background(), in.handlerOf(col), log)
 	for _, ln := range listeners {
 		col.server.Start(compress.NewListener(transfer.Listener{Listener: in.cfg.Guard.ListenAll(ln)},
 			compress.DefaultLimit, log), func(err error) {
-			in.cfg.Fail(fmt.Errorf("collector %s stopped listening: %w", c.ID, err))
+			in.cfg.Fail(fmt.Errorf("inbox %s stopped listening: %w", c.ID, err))
 		})
 	}
 	in.mu.Lock()

@@ -66,8 +66,8 @@ func (l *ledgerRecords) checkOwner(c config.Collector) error {
 		return nil
 	}
 	return &spool.RemedyError{
-		Err: message.Errorf("%s was the inbox of collector %s", message.Path(c.Spool), owner),
-		Remedy: message.Format("restore the previous directory or collector id, or remove %s/.relay/ledger* "+
+		Err: message.Errorf("%s was the directory of inbox %s", message.Path(c.Spool), owner),
+		Remedy: message.Format("restore the previous directory or inbox id, or remove %s/.relay/ledger* "+
 			"to start a new ledger: files that were delivered before may then be published again", c.Spool),
 	}
 }

@@ -159,7 +159,7 @@ func (c *copying) unaskedCondition(s Status) spool.Condition {
 
 func droppedCondition(outboxName string, d copydir.Dropped) spool.Condition {
 	resend := message.Run("resend").With("--outbox", message.Outbox(outboxName)).
-		With("--since", message.Word(d.Oldest.UTC().Format(time.RFC3339))).With("--to", message.Choice("COLLECTOR"))
+		With("--since", message.Word(d.Oldest.UTC().Format(time.RFC3339))).With("--to", message.Choice("INBOX"))
 	return spool.Waiting(spool.CodeCopy,
 		message.Format("files were not copied to %s, because it was drained or has left the table or the rules", message.Queue(d.Target)),
 		message.Format("they stay in the copied directory; if an inbox needs them, run %s; this warning ends after a day", resend))

@@ -121,7 +121,7 @@ func (t takeover) askAll(ctx context.Context, cl fsm.Cluster, files []spool.Cand
 		if err == nil {
 			continue
 		}
-		failure = fmt.Errorf("collector %s: %w", c.ID, err)
+		failure = fmt.Errorf("inbox %s: %w", c.ID, err)
 		if ctx.Err() != nil || isFromInbox(err) {
 			return spool.Matches{}, failure
 		}

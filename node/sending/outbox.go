@@ -72,7 +72,7 @@ func (o *opener) open(ctx context.Context, c config.Uploader) (*role, error) {
 	log := o.node.Logger.With("component", "uploader", "outbox", c.Name)
 	window, err := sendwindow.Parse(c.SendWindow...)
 	if err != nil {
-		return nil, fmt.Errorf("uploader %s: send_window %w", c.Name, err)
+		return nil, fmt.Errorf("outbox %s: send_window %w", c.Name, err)
 	}
 	monitor := new(disk.Monitor)
 	settings := o.outboxConfig(c)

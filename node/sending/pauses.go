@@ -155,7 +155,7 @@ func (p *pauses) remove(kind string, names []string) error {
 	}
 	if len(left) == len(active) {
 		return message.Errorf("%w: %s %s is not paused on %s",
-			httpapi.ErrNotFound, kind, message.Subject{Kind: message.Kind(kind), ID: names[0]}, message.ThisNode())
+			httpapi.ErrNotFound, httpapi.PauseNoun(kind), message.Subject{Kind: message.Kind(kind), ID: names[0]}, message.ThisNode())
 	}
 	return p.saved.Replace(left)
 }
@@ -310,7 +310,7 @@ func readPause(r *admin.Request) (c httpapi.PauseChange, err error) {
 		return c, httpapi.Problemf(httpapi.ErrInvalid, "the kind must be outbox, queue or collector, not %.40q", c.Kind)
 	}
 	if c.Name == "" {
-		return c, httpapi.Problemf(httpapi.ErrInvalid, "the name of the %s is empty", c.Kind)
+		return c, httpapi.Problemf(httpapi.ErrInvalid, "the name of the %s is empty", httpapi.PauseNoun(c.Kind))
 	}
 	if max(len(c.By), len(c.Why)) > maxPauseText {
 		return c, httpapi.Problemf(httpapi.ErrInvalid, "the fields by and why are limited to %d bytes each", maxPauseText)
@@ -425,7 +425,7 @@ func whyPauseStopsNoFiles(p httpapi.Pause) message.Text {
 		_, id, _ = httpapi.CutQueueName(p.Name)
 	}
 	if id == "" {
-		return message.Format("the pause stops no files, because no outbox of %s uses the queue %s; pause an outbox or a collector instead",
+		return message.Format("the pause stops no files, because no outbox of %s uses the queue %s; pause an outbox or an inbox instead",
 			message.ThisNode(), message.Queue(p.Name))
 	}
 	atInbox := message.RunAtCollector(id, "pause", message.Word(httpapi.PauseCollector), message.CollectorID(id))

@@ -129,7 +129,7 @@ func (q stranded) hasOnlyCopies(active []fsm.Collector) bool {
 
 // moveTo returns the step that moves the files to one of the candidates. The operator chooses among several.
 func (q stranded) moveTo(candidates []fsm.Collector) message.Text {
-	to := message.Choice("COLLECTOR")
+	to := message.Choice("INBOX")
 	if len(candidates) == 1 {
 		to = message.Queue(httpapi.QueueName(string(q.Cluster), string(candidates[0].ID)))
 	}

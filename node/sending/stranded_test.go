@@ -71,7 +71,7 @@ func TestStrandedQueueGetsOneStep(t *testing.T) {
 		"copies":                 {fsm.ModeAll, one, copies, "queue drop prices@a`"},
 		"one file has no copy":   {fsm.ModeAll, one, outbox.Depth{Files: 2, Shared: 1}, "queue move prices@a --to prices@b`"},
 		"an incomplete count":    {fsm.ModeAll, one, outbox.Depth{Files: 2, Shared: 2, AtLeast: true}, "--to prices@b`"},
-		"several destinations":   {fsm.ModeAll, two, outbox.Depth{Files: 2}, "--to COLLECTOR`"},
+		"several destinations":   {fsm.ModeAll, two, outbox.Depth{Files: 2}, "--to INBOX`"},
 		"a later collector":      {fsm.ModeAll, []fsm.Collector{{ID: "new"}}, copies, "possible duplicates and move the files with `bucket-relay queue move prices@a --to prices@new`"},
 		"shared files, mode one": {fsm.ModeOne, one, copies, "--to prices@b`"},
 		"mode key":               {fsm.ModeKey, two, outbox.Depth{Files: 2}, "queue move prices@a`"},

@@ -112,16 +112,16 @@ func (r *Reporter) registrationIssue(reg network.Registration, connected bool) h
 	if httpapi.IsDerivedID(string(reg.Cluster), string(reg.ID)) { // the table cannot name the collector yet
 		inbox.Name = httpapi.CollectorName(string(reg.Cluster), r.cfg.Name)
 	}
-	reason := message.Format("collector %s: %s", inbox, reg.ReasonText())
+	reason := message.Format("inbox %s: %s", inbox, reg.ReasonText())
 	issue := r.node.Issue(collector+": network", spool.Waiting(spool.CodeUnregistered, reason, remedyPeers))
 	switch {
 	case r.cfg.Inboxes.ListenErr(reg.Spool) != nil:
-		issue.Condition = spool.Stuck(spool.CodeUnregistered, reason, "set the collector's `address` to an address of this machine, and reload")
+		issue.Condition = spool.Stuck(spool.CodeUnregistered, reason, "set the inbox's `address` to an address of this machine, and reload")
 	case reg.Status == spool.StatusStuck:
 		issue.Condition = spool.Stuck(spool.CodeUnregistered, reason, reg.RemedyText())
 	case connected:
 		remedy := message.First(reg.RemedyText(),
-			message.Format("if this persists, check the collector's id, cluster and port; %s shows the ids and ports that are in use", message.Run("collectors").With("--wide")))
+			message.Format("if this persists, check the inbox's id, cluster and port; %s shows the ids and ports that are in use", message.Run("collectors").With("--wide")))
 		issue = r.node.Issue(collector+": rejected", spool.Waiting(spool.CodeUnregistered, reason, remedy))
 		if r.hasLasted(issue) {
 			issue.Status = spool.StatusStuck

@@ -80,7 +80,7 @@ func TestRegistrationKeepsItsOwnRemedy(t *testing.T) {
 func TestCollectorHasItsNameBeforeItIsRegistered(t *testing.T) {
 	t.Parallel()
 	r := NewReporter(Config{Name: "n1", Inboxes: &receiving.Inboxes{}})
-	for id, want := range map[fsm.CollectorID]string{"work-38954a9f7e4c": "collector work on n1: waits", "chosen": "collector chosen: waits"} {
+	for id, want := range map[fsm.CollectorID]string{"work-38954a9f7e4c": "inbox work on n1: waits", "chosen": "inbox chosen: waits"} {
 		reg := network.Registration{ID: id, Cluster: "work", Condition: spool.Waiting("", "waits", "")}
 		if got := r.registrationIssue(reg, false).At(message.Place{}).Reason; got != want {
 			t.Errorf("got %q, want %q", got, want)

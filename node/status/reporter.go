@@ -126,7 +126,7 @@ func (r *Reporter) Blocked() string {
 	listening := r.cfg.Inboxes.Listening()
 	for _, reg := range r.cfg.Collectors.Registrations() {
 		if !slices.Contains(listening, reg.Spool) { // it has no port yet
-			return fmt.Sprintf("collector %s: %s", reg.ID, cmp.Or(reg.Reason, "not listening yet"))
+			return fmt.Sprintf("inbox %s: %s", reg.ID, cmp.Or(reg.Reason, "not listening yet"))
 		}
 	}
 	if table, _ := r.cfg.Network.Table(); len(table.Clusters) == 0 && len(r.cfg.Outboxes.Configuration()) > 0 {
@@ -202,7 +202,7 @@ func (r *Reporter) status(view display.View, now roles) (httpapi.Status, []healt
 	for _, s := range inboxes {
 		issues = append(issues, s.Issues...)
 		if s.State != "" {
-			st.Reason = cmp.Or(st.Reason, view.Text(message.Format("collector %s: %s", message.Inbox(s.Collector.ID), s.State)))
+			st.Reason = cmp.Or(st.Reason, view.Text(message.Format("inbox %s: %s", message.Inbox(s.Collector.ID), s.State)))
 		}
 	}
 	if i := slices.IndexFunc(outboxes, func(s sending.Status) bool { return s.IsUnready }); i >= 0 {

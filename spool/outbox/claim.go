@@ -274,7 +274,7 @@ func (cl *claimer) prepareQueues(c *claimBatch, f *claim) error {
 		return err
 	}
 	if cl.copier.needed && len(f.items) > 1 {
-		cl.finder.ReportFallback("links", errNoQueueLinks.Error()+": a file for several collectors is copied for each collector")
+		cl.finder.ReportFallback("links", errNoQueueLinks.Error()+": a file for several inboxes is copied for each inbox")
 		return cl.copier.writePlan(f)
 	}
 	return nil

@@ -32,7 +32,7 @@ import (
 // errNoQueueLinks is returned when the file system does not support queue links.
 var errNoQueueLinks = errors.New("the file system lacks symbolic links, hard links or link counts")
 
-var errNoSpaceForCopies = errors.New("not enough free space to copy the file for each collector")
+var errNoSpaceForCopies = errors.New("not enough free space to copy the file for each inbox")
 
 // wrapNoQueueLinks wraps err in errNoQueueLinks if it means that links are unsupported.
 func wrapNoQueueLinks(err error) error {
@@ -109,7 +109,7 @@ func (cp *copier) distribute(c *claimBatch) error {
 	for _, step := range []func(*claim) error{cp.copyToOthers, cp.moveToLast} {
 		for _, f := range spread {
 			if err := step(f); err != nil {
-				return fmt.Errorf("copy %s for each collector: %w", f.Name, err)
+				return fmt.Errorf("copy %s for each inbox: %w", f.Name, err)
 			}
 		}
 		if err := syncQueues(c.queues); err != nil {

@@ -200,7 +200,7 @@ func resendRecipients(f Archived, copied disk.Stat, admit func(intake.File) inta
 	}
 	to := slices.DeleteFunc(routed.To, f.IsPendingFor)
 	if len(to) == 0 {
-		return nil, errors.New("all its collectors have yet to receive the original")
+		return nil, errors.New("all its inboxes have yet to receive the original")
 	}
 	return to, nil
 }

@@ -33,7 +33,7 @@ func TestErrorOfAForwardedCommandNamesItsNode(t *testing.T) {
 		{hub, "queue move c@c1 --to other@ --site shop-1", "`bucket-relay clusters` lists the names"},
 		{hub, "queue drop other --yes --site shop-1", "bucket-relay queue ls --site shop-1"},
 		{hub, "queue skip c@c1 --site shop-1", "queue c on hub is not ordered"},
-		{hub, "resume collector c1 --site shop-1", "collector c on hub is not paused"},
+		{hub, "resume collector c1 --site shop-1", "inbox c on hub is not paused"},
 	} {
 		if got, err := c.at.cli(strings.Fields(c.command)...); err == nil || !strings.Contains(got, c.want) {
 			t.Errorf("%s on %s: got %v and %q, want an error with %q", c.command, c.at.name, err, got, c.want)

@@ -118,7 +118,7 @@ func TestWiderTokenSendsWaitingFilesToAllCollectors(t *testing.T) {
 	far.awaitBody("/v1/spools", "does not permit sending to cluster c")
 	file := filepath.Join(w.dir, "by-hand")
 	w.writeFile(file, "by hand")
-	if text, err := far.cli("send", "--to", "c", "--timeout", "1s", file); err == nil || !strings.Contains(text, "does not know all collectors") {
+	if text, err := far.cli("send", "--to", "c", "--timeout", "1s", file); err == nil || !strings.Contains(text, "does not know all inboxes") {
 		t.Errorf("send: %v\n%s", err, text)
 	}
 

@@ -269,7 +269,7 @@ func TestCollectorBehindNATIsStuckUntilItHasATunnel(t *testing.T) {
 	hub.awaitCollector("shop")
 	s := newSamples(1)
 	newProducer(t, down.dir, s).drop(3)
-	shop.awaitBody("/v1/spools", `"status":"stuck"`, "cannot connect to collector down on shop at "+siteAddress, "network.tunnel: true")
+	shop.awaitBody("/v1/spools", `"status":"stuck"`, "cannot connect to inbox down on shop at "+siteAddress, "network.tunnel: true")
 	hub.awaitBody("/v1/spools", `"status":"stuck"`, "although its node is in contact", "network.tunnel: true")
 
 	shop.stop()

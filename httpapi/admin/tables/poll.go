@@ -248,12 +248,12 @@ func (p *poll) recordHeartbeats() error {
 	}
 	ids := q.Get("alive")
 	if count := strings.Count(ids, ",") + 1; count > httpapi.MaxWatchHeartbeats {
-		return admin.BadQuery("alive lists %d collectors: want at most %d", count, httpapi.MaxWatchHeartbeats)
+		return admin.BadQuery("alive lists %d inboxes: want at most %d", count, httpapi.MaxWatchHeartbeats)
 	}
 	for id := range strings.SplitSeq(ids, ",") {
 		cluster, c, listed := table.FindCollector(id)
 		if !listed || r.Authorize(httpapi.RightFollow, cluster) != nil || !c.External || c.Node == "" {
-			return httpapi.Problemf(httpapi.ErrNotFound, "no client node has a collector %.100q", id)
+			return httpapi.Problemf(httpapi.ErrNotFound, "no client node has an inbox %.100q", id)
 		}
 		if err := r.Authorize(httpapi.RightCollect, cluster); err != nil {
 			return err

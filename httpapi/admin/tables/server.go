@@ -228,7 +228,7 @@ func (s *Server) collector(w http.ResponseWriter, r *admin.Request) error {
 	id := r.PathValue("id")
 	c, listed := table.NamedCollector(id)
 	if !listed || c.Cluster != cluster {
-		return message.Errorf("%w: there is no collector %.100q in cluster %.100q; %s lists the collectors", httpapi.ErrNotFound, id, cluster, message.Run("collectors"))
+		return message.Errorf("%w: there is no inbox %.100q in cluster %.100q; %s lists the inboxes", httpapi.ErrNotFound, id, cluster, message.Run("collectors"))
 	}
 	admin.SetIndex(w, table.Index)
 	return admin.WriteJSON(w, c)

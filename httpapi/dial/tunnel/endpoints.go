@@ -14,7 +14,7 @@ import (
 const AdminName = ""
 
 // errNoEndpoint is returned when nothing listens under a name.
-var errNoEndpoint = errors.New("the collector is not running")
+var errNoEndpoint = errors.New("the inbox is not running")
 
 // Endpoints holds the listeners of a node that tunnels lead to. The zero value is ready to use. It is
 // safe for concurrent use.

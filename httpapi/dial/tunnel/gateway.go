@@ -173,7 +173,7 @@ func (g *Gateway) authorize(r *http.Request) (destination, error) {
 	}
 	if denied := g.cfg.Authorize.Check(r, right, cluster); denied != nil {
 		if g.cfg.Authorize.Check(r, httpapi.RightFollow, cluster) != nil || err != nil {
-			denied = fmt.Errorf("%w: the gateway lists no collector at this address that the token may send to; the collector may have moved or left", httpapi.ErrForbidden)
+			denied = fmt.Errorf("%w: the gateway lists no inbox at this address that the token may send to; the inbox may have moved or left", httpapi.ErrForbidden)
 		}
 		return destination{}, denied
 	}

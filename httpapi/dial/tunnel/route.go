@@ -54,7 +54,7 @@ func (g *Gateway) resolve(address string) (destination, error) {
 	c, listed := CollectorAt(table, address)
 	namesOtherSite := isSite && c.Node != site
 	if !listed || namesOtherSite {
-		return destination{}, fmt.Errorf("%w: the gateway's table has no collector at %.300q", httpapi.ErrNotFound, address)
+		return destination{}, fmt.Errorf("%w: the gateway's table has no inbox at %.300q", httpapi.ErrNotFound, address)
 	}
 	to := destination{address: address, collector: c, revoked: table.IsRevoked(c.Token)}
 	if isSite {
@@ -189,13 +189,13 @@ func (g *Gateway) openMember(ctx context.Context, d dial.Dialer, to destination,
 	if member := g.cfg.Members()[to.collector.Node]; member != "" && !local {
 		conn, err := connectAt(ctx, g.cfg.Access, member, d, to.address, hop{local: true})
 		if err != nil {
-			return nil, unreachable("the gateway cannot connect through the collector's node at %s: %s", member, describe(err))
+			return nil, unreachable("the gateway cannot connect through the inbox's node at %s: %s", member, describe(err))
 		}
 		return conn, nil
 	}
 	conn, err := d.Dial(ctx, to.address)
 	if err != nil {
-		return nil, unreachable("the gateway cannot connect to the collector: %s", describe(err))
+		return nil, unreachable("the gateway cannot connect to the inbox: %s", describe(err))
 	}
 	return conn, nil
 }
@@ -208,7 +208,7 @@ func (g *Gateway) openClient(ctx context.Context, d dial.Dialer, to destination)
 	if errors.Is(err, httpapi.ErrTokenOver) || errors.Is(err, httpapi.ErrPlainOnly) {
 		return nil, err
 	}
-	const failure = "the gateway cannot connect to the collector" // the cause would show the caller what runs at that address
+	const failure = "the gateway cannot connect to the inbox" // the cause would show the caller what runs at that address
 	if err != nil {
 		return nil, unreachable(failure)
 	}
@@ -223,7 +223,7 @@ func (g *Gateway) openClient(ctx context.Context, d dial.Dialer, to destination)
 // address and port.
 func (g *Gateway) verify(ctx context.Context, c fsm.Collector) (string, error) {
 	if !g.cfg.Authenticates(c.Node) {
-		return "", fmt.Errorf("%w; a gateway connects only to collectors with a network key or a token", httpapi.ErrPlainOnly)
+		return "", fmt.Errorf("%w; a gateway connects only to inboxes with a network key or a token", httpapi.ErrPlainOnly)
 	}
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
@@ -250,7 +250,7 @@ func (g *Gateway) Reach(r *http.Request) (httpapi.Reach, error) {
 	to, err := g.resolve(r.PathValue("address"))
 	c := to.collector
 	if err != nil || !c.External || to.site != "" || g.cfg.Authorize.Check(r, httpapi.RightNode, c.Node) != nil {
-		return httpapi.Reach{}, fmt.Errorf("%w: this node's table has no collector of the caller at this address", httpapi.ErrConflict)
+		return httpapi.Reach{}, fmt.Errorf("%w: this node's table has no inbox of the caller at this address", httpapi.ErrConflict)
 	}
 	if g.cfg.Access.Secure != nil && g.cfg.Authenticates(c.Node) {
 		_, err = g.verify(r.Context(), c)

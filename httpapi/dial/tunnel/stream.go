@@ -29,7 +29,7 @@ const (
 
 // errClosedEarly replaces io.EOF before the first byte, which a TLS client would take for a peer
 // without encryption.
-var errClosedEarly = errors.New("the tunnel was closed before the collector responded")
+var errClosedEarly = errors.New("the tunnel was closed before the inbox responded")
 
 // stream is the caller's end of a connected tunnel. It writes plain bytes and reads frames.
 type stream struct {

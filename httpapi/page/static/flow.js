@@ -135,7 +135,7 @@ function drawBox(box, end, lane, select) {
   const chain = end.work ? !end.work.partial && `${rate(end.work.files_per_s)} done` : end.source && `from ${end.source}`;
   const separator = details || trouble || end.dead ? ' · ' : '';
   box.className = `box ${colour(end, end.count)}`;
-  box.title = [join(title, place, vanished), end.source && `Output of ${end.source}`, end.collector && `Collector id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
+  box.title = [join(title, place, vanished), end.source && `Output of ${end.source}`, end.collector && `Inbox id: ${end.collector}`, localize(end.reason || '')].filter(Boolean).join('\n');
   setChildren(box, el('b', {}, name), end.work && el('small', { className: 'work' }, unfinished(end.work) || idleText(end)),
     el('small', {}, details && `${details} `, trouble && el('span', { className: end.troubled ? 'alert' : 'alert waiting' }, `${trouble} `),
       end.dead && el('span', { className: 'alert stuck' }, trouble ? `${number(end.dead)} dead` : count(end.dead, 'dead letter')), !vanished && chain && separator + chain));

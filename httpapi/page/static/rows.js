@@ -74,7 +74,7 @@ function updateQueue(row, q) {
   const ofWorker = q.vanished ? { status: 'vanished' } : q.worker_problem;
   const shown = q.status === 'ok' ? { ...q, ...ofWorker } : q;
   describe(row, shown, queueName(q), join(place, q.host && `host ${q.host}`, q.state === 'draining' && 'draining', backlog(q.files, q.oldest_s), senders(q), unfinished(q.work), retained(q.retained)));
-  row.firstChild.title = q.collector ? `Collector id: ${q.collector}` : '';
+  row.firstChild.title = q.collector ? `Inbox id: ${q.collector}` : '';
   setButtons(row.lastChild, queueButtons(q));
 }
 

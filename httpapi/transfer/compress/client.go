@@ -63,9 +63,9 @@ func (c *clientConn) readReply(peer *Peer) error {
 		peer.recordAccepted()
 		return nil
 	case reply == replyBusy:
-		peer.recordDeclined("the collector has too many compressed connections")
+		peer.recordDeclined("the inbox has too many compressed connections")
 	default:
-		peer.recordDeclined("an HTTP proxy is in between, or the collector is bucket-relay for Node.js")
+		peer.recordDeclined("an HTTP proxy is in between, or the receiver is bucket-relay for Node.js")
 	}
 	return ErrDeclined
 }

@@ -143,7 +143,7 @@ func (t *Tracker) removeListed(ctx context.Context, network Collectors, site htt
 			continue
 		}
 		if err := network.DeleteCollector(ctx, string(c.Cluster), id); err != nil && !errors.Is(err, httpapi.ErrNotFound) {
-			return fmt.Errorf("remove collector %s: %w", httpapi.CollectorName(string(c.Cluster), site.Name), err)
+			return fmt.Errorf("remove inbox %s: %w", httpapi.CollectorName(string(c.Cluster), site.Name), err)
 		}
 	}
 	if len(site.Collectors) > 0 {

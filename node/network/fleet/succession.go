@@ -122,7 +122,7 @@ func nameDevices(entries []entry, around Surroundings, collectors map[string][]s
 func (e entry) lockedOutRemedy(s httpapi.Site, table fsm.Table) message.Text {
 	switch {
 	case strings.Contains(s.Name, "~"):
-		return message.Format("another device has its name; unless that device is about to take over its collectors, run %s", removeCommand(s.Name))
+		return message.Format("another device has its name; unless that device is about to take over its inboxes, run %s", removeCommand(s.Name))
 	case e.TokenName == "":
 		return message.Format("give the site a token from %s with the scopes of its old token, and reload it", message.RunOnMember("token new").With("--site", message.Site(s.Name)))
 	}

@@ -237,7 +237,7 @@ func (t *Tunnels) InboxCondition(id fsm.CollectorID, contacted time.Time) spool.
 	if t.cfg.Access.Guard() == nil {
 		remedy += ". A tunnel needs a network key and a token"
 	}
-	c := spool.Stuck(spool.CodeAddress, message.Format("server %s cannot connect to collector %s at %s, and no sender has reached it", failure.server, message.Inbox(id), failure.address), remedy)
+	c := spool.Stuck(spool.CodeAddress, message.Format("server %s cannot connect to inbox %s at %s, and no sender has reached it", failure.server, message.Inbox(id), failure.address), remedy)
 	c.Since = failure.since
 	return c
 }
@@ -324,7 +324,7 @@ func (t *Tunnels) checkStranded(queue string) error {
 		return message.Errorf("%w: site %s may not send to cluster %s, and keeps the files until that right returns; run %s",
 			httpapi.ErrForbidden, name, cluster, message.RunOnMember("sites set", message.Site(name)).With("--send", message.Cluster(cluster)))
 	case table.Index == 0 || !httpapi.IsStranded(table, httpapi.CollectorNames{}, queue):
-		return fmt.Errorf("%w: site %s lets members change only a queue whose collector has left the table; remove the collector first, or run the command on the site",
+		return fmt.Errorf("%w: site %s lets members change only a queue whose inbox has left the table; remove the inbox first, or run the command on the site",
 			httpapi.ErrForbidden, name)
 	}
 	return nil

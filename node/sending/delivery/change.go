@@ -134,11 +134,11 @@ func (u *Uploader) checkTarget(from, to string) (fixed bool, err error) {
 	case !ok || !known:
 		return false, targetError("the destination cluster %s does not exist; %s lists the names", cluster, message.Run("clusters").Mention())
 	case collector == "" && u.outbox.Ordered():
-		return false, targetError("the files of an ordered outbox cannot go to any collector of a cluster; name a collector, or omit the destination")
+		return false, targetError("the files of an ordered outbox cannot go to any inbox of a cluster; name an inbox, or omit the destination")
 	case collector == "":
 		return false, nil
 	case !slices.ContainsFunc(cl.Collectors, func(c fsm.Collector) bool { return string(c.ID) == collector }):
-		return false, targetError("collector %s is not in cluster %s; %s lists the names and ids", collector, cluster, message.Run("collectors").With("--wide").Mention())
+		return false, targetError("inbox %s is not in cluster %s; %s lists the names and ids", collector, cluster, message.Run("collectors").With("--wide").Mention())
 	}
 	return routing.IsAll(cl.Mode), nil
 }

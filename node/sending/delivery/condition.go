@@ -36,7 +36,7 @@ func (d diagnosis) condition() spool.Condition {
 	if d.holdsFilesInDoubt() {
 		c.SetReason("%s; files that the inbox may have published do not fail over (failover_after: never)", c.ReasonText())
 		if c.Status == spool.StatusWaiting && !d.q.collector.isPaused() {
-			c.SetRemedy("restore %s, or accept possible duplicates and run %s", d.collector(), d.command("queue move").With("--to", message.Choice("COLLECTOR")))
+			c.SetRemedy("restore %s, or accept possible duplicates and run %s", d.collector(), d.command("queue move").With("--to", message.Choice("INBOX")))
 		}
 	}
 	if c.Status == spool.StatusStuck {

@@ -29,7 +29,7 @@ const (
 	opDropOutdated = "cannot remove outdated jobs"
 	opDeadLetter   = "cannot store dead letters"
 	opRenew        = "cannot requeue changed files"
-	opMove         = "cannot move files to another collector"
+	opMove         = "cannot move files to another inbox"
 )
 
 // queueDir performs the disk operations of one queue and remembers which of them fail. It is safe

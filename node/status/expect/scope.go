@@ -56,7 +56,7 @@ func (r rule) scopeOf(net surroundings) (s scope) {
 		collects[c.Node] = true
 		if !isMember[c.Node] && !unrecorded.exists() {
 			unrecorded = doubt{
-				reason: fmt.Sprintf("cluster %s has a collector that is not on a member, and no member records the files that sites send there", r.Cluster),
+				reason: fmt.Sprintf("cluster %s has an inbox that is not on a member, and no member records the files that sites send there", r.Cluster),
 				remedy: message.Of("collect the cluster only on members, or remove the entry from expect"),
 			}
 		}

@@ -103,7 +103,7 @@ func gapsOfFormerCollectors(removals map[string]time.Time, histories []searchedH
 	for node, left := range removals {
 		var own coverage
 		if i := slices.IndexFunc(histories, func(h searchedHistory) bool { return h.Name == node }); i < 0 || histories[i].failure != "" {
-			own.addGap(left, "the history of the former collector on "+node+" cannot be read")
+			own.addGap(left, "the history of the former inbox on "+node+" cannot be read")
 		} else {
 			histories[i].addGapsTo(&own)
 		}

@@ -121,7 +121,7 @@ func TestOverdueOutputIsReportedWithItsCause(t *testing.T) {
 		return err == nil, fmt.Sprint(err)
 	})
 	defer func() { mustSucceed(t, disk.Unlock(lock)) }()
-	await("the next collector")
+	await("the next inbox")
 	mustSucceed(t, os.Rename(queued, w.beside("backup")))
 	await("has a hard link")
 	mustSucceed(t, os.Remove(w.beside("backup")))

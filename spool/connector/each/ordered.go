@@ -48,11 +48,11 @@ type orderedInbox struct {
 func checkNumbered(root *disk.Tree) error {
 	_, err := root.Stat(relayDir + "/" + spool.NumberedFlag)
 	if errors.Is(err, fs.ErrNotExist) && hasFlagFile(root.Path(), spool.BySenderFlag) {
-		return fmt.Errorf("--ordered needs a numbered inbox, and %s has a directory for each sender: replace `by_sender: true` with `numbered: true` on its collector; "+
+		return fmt.Errorf("--ordered needs a numbered inbox, and %s has a directory for each sender: replace `by_sender: true` with `numbered: true` in its configuration; "+
 			"--by-sender and $RELAY_SENDER still tell the senders apart", root.Path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return message.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` on its collector, "+
+		return message.Errorf("--ordered needs a numbered inbox, and %s is not numbered: set `numbered: true` in its configuration, "+
 			"and wait until %s shows the inbox as ok", root.Path(), message.Run("spools"))
 	}
 	return err

@@ -90,7 +90,7 @@ func (r *runner) reconcile(mayLackNotes bool) (map[string]note, error) {
 	}
 	discarded, err := c.resolveOrphans()
 	if discarded > 0 {
-		r.reportError(fmt.Errorf("unfinished files were removed from %s by another program; the collector reports them to their senders as discarded (files: %d)", r.cfg.Inbox, discarded))
+		r.reportError(fmt.Errorf("unfinished files were removed from %s by another program; the node reports them to their senders as discarded (files: %d)", r.cfg.Inbox, discarded))
 	}
 	return c.notes, err
 }

@@ -50,7 +50,7 @@ func (w WaitingOutputs) Condition() spool.Condition {
 	if w.Files == 0 {
 		return spool.Condition{}
 	}
-	c := connector.ConditionByAge(spool.CodeEach, time.Unix(w.Since, 0), "the next collector has not yet received or processed it",
+	c := connector.ConditionByAge(spool.CodeEach, time.Unix(w.Since, 0), "the next inbox has not yet received or processed it",
 		message.Format("%s shows what the outbox waits for", message.Run("spools")))
 	if c.Status == spool.StatusStuck && !connector.IsOverdue(time.Unix(w.HeldAt, 0)) {
 		c.Status = spool.StatusWaiting

@@ -150,7 +150,7 @@ poll(async () => {
   try {
     const { flow, summary } = await call('relay/page/network.json');
     flow.lanes.sort((a, b) => (b.name === 'visualize') - (a.name === 'visualize')); // in the order of a report's route
-    drawFlow($('relay'), flow, { empty: 'No collector has registered yet.' });
+    drawFlow($('relay'), flow, { empty: 'No inbox has registered yet.' });
     const leader = summary.no_leader ? ', no leader' : summary.leader && `, ${summary.leader} is the leader`;
     showRelayStatus(summary.no_leader || summary.up < summary.nodes ? 'waiting' : 'ok', `${summary.up} of ${summary.nodes} nodes up${leader}`);
     showNodeLinks(await call('relay/nodes'));

@@ -165,7 +165,7 @@ func Print(w io.Writer, r Report, markdown bool) {
 	m := r.Machine
 	notes := []string{
 		"limit: the fastest durable copy in one process; ratio: the relay's speed relative to the limit (without a limit: relative to small, or to the default below)",
-		"medians of " + console.Count(r.Runs, "run", "runs") + "; first: time until the first file is visible; CPU and peak RSS: uploader + collector",
+		"medians of " + console.Count(r.Runs, "run", "runs") + "; first: time until the first file is visible; CPU and peak RSS: sender + receiver",
 		fmt.Sprintf("machine: %s, %s, %s, %s, %s", console.Count(m.Cores, "core", "cores"), m.CPU, m.Kernel, m.Platform, m.Go),
 		"disk: " + m.FileSystem,
 		fmt.Sprintf("bucket-relay %s, %s, took %s", r.Version, r.Started.Format(time.RFC3339), console.Age(console.Seconds(r.TookSeconds))),
@@ -201,10 +201,10 @@ func Print(w io.Writer, r Report, markdown bool) {
 
 // defaultNotes compares a workload with the same workload without `acknowledge: processed`.
 func defaultNotes(r Row) []string {
-	notes := []string{fmt.Sprintf("%s: the default takes %s, and its uploader has a peak RSS of %s",
+	notes := []string{fmt.Sprintf("%s: the default takes %s, and its sender has a peak RSS of %s",
 		r.Name, timeText(r.Default.Seconds), console.Bytes(int64(r.Default.Uploader.PeakRSS.At(0.5))))}
 	if len(r.Relay.ReleasedSeconds) > 0 {
-		notes = append(notes, fmt.Sprintf("%s: the uploader has released all files after %s; with the default, after %s",
+		notes = append(notes, fmt.Sprintf("%s: the sender has released all files after %s; with the default, after %s",
 			r.Name, timeText(r.Relay.ReleasedSeconds), timeText(r.Default.ReleasedSeconds)))
 	}
 	return notes

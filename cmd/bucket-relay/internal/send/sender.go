@@ -256,7 +256,7 @@ func (s *Sender) refreshLocked(ctx context.Context) error {
 		return fmt.Errorf("no such cluster: %s; the node at %s knows %s", s.cfg.Cluster, s.cfg.Source.Addr(), known)
 	}
 	if cluster.Partial {
-		return fmt.Errorf("the node at %s does not know all collectors of cluster %s, because its token may not send there; use the address of a member",
+		return fmt.Errorf("the node at %s does not know all inboxes of cluster %s, because its token may not send there; use the address of a member",
 			s.cfg.Source.Addr(), s.cfg.Cluster)
 	}
 	// Convert only this cluster. A newer node may describe others in ways that this release
@@ -281,7 +281,7 @@ func (s *Sender) recipients(ctx context.Context, name string, n int) ([][]fsm.Co
 	draining := func(c fsm.Collector) bool { return c.State == fsm.StateDraining }
 	active := slices.DeleteFunc(slices.Clone(s.cluster.Collectors), draining)
 	if len(active) == 0 {
-		return nil, fmt.Errorf("cluster %s has no collector that accepts new files", s.cfg.Cluster)
+		return nil, fmt.Errorf("cluster %s has no inbox that accepts new files", s.cfg.Cluster)
 	}
 	switch s.cluster.Mode {
 	case fsm.ModeOne: // round robin, with failing collectors last

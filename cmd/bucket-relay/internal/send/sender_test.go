@@ -425,7 +425,7 @@ func TestSenderWithoutATokenDoesNotRetry(t *testing.T) {
 		return true
 	})
 	d := sendTo(t, fsm.ModeAll, "", time.Minute, []string{"x"}, a)[0]
-	if keys, _ := a.seen(); len(keys) != 1 || !strings.HasPrefix(failure(d, "a"), "the collector requires a token (no-token)") {
+	if keys, _ := a.seen(); len(keys) != 1 || !strings.HasPrefix(failure(d, "a"), "the inbox requires a token (no-token)") {
 		t.Errorf("%d requests, errors %v; want one request and an error about the token", len(keys), d.Errors)
 	}
 }

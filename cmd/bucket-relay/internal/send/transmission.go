@@ -19,7 +19,7 @@ import (
 const fillTime = time.Second
 
 // errInterrupted is a file's error when the context ends.
-var errInterrupted = errors.New("interrupted before the collector acknowledged the file")
+var errInterrupted = errors.New("interrupted before the inbox acknowledged the file")
 
 // attemptError describes a failed attempt to a user. Its text omits the collector, because the
 // caller prints the collector's name beside it.
@@ -78,7 +78,7 @@ func (c *transmission) run(ctx context.Context) (Receipt, error) {
 			continue
 		}
 		if failed.Code == link.CodeNoToken && c.cfg.Access.Token == nil && !c.duplicate && c.inDoubtSince.IsZero() { // a retry cannot succeed
-			return receipt, fmt.Errorf("the collector requires a token (%s); %s", failed.Code, cmp.Or(c.cfg.NoTokenRemedy, "none was given"))
+			return receipt, fmt.Errorf("the inbox requires a token (%s); %s", failed.Code, cmp.Or(c.cfg.NoTokenRemedy, "none was given"))
 		}
 		if since >= c.cfg.Timeout {
 			if failed.Code == link.CodeTokenOver {

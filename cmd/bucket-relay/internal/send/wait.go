@@ -248,7 +248,7 @@ func (w *waiter) queryAll(ctx context.Context) bool {
 func (w *waiter) endExpired() {
 	for _, c := range w.openCopies() {
 		if c.expired() {
-			w.end(c, Unknown, fmt.Sprintf("it was not reported as processed within %.0f hours, and a collector remembers it for only a day", MaxWait.Hours()))
+			w.end(c, Unknown, fmt.Sprintf("it was not reported as processed within %.0f hours, and an inbox remembers it for only a day", MaxWait.Hours()))
 		}
 	}
 }
@@ -322,13 +322,13 @@ const maxResends = 5
 // The reasons for sending a file again during a wait.
 const (
 	causeNoRecord = "the inbox has lost the file"
-	causeDeclined = "the collector no longer acknowledges processed files"
-	causeRemoved  = "the collector has left the cluster"
+	causeDeclined = "the inbox no longer acknowledges processed files"
+	causeRemoved  = "the inbox has left the cluster"
 )
 
 var (
-	errNotAcknowledged = errors.New("the collector does not acknowledge processed files; on its node, set `acknowledge: processed` with `bucket-relay add --collect CLUSTER,processed`")
-	errNoOther         = errors.New("no other collector can take its place")
+	errNotAcknowledged = errors.New("the inbox does not acknowledge processed files; on its node, set `acknowledge: processed` with `bucket-relay add --collect CLUSTER,processed`")
+	errNoOther         = errors.New("no other inbox can take its place")
 	errOtherContent    = errors.New("the file has changed since it was sent")
 	errTooManyResends  = fmt.Errorf("it was already sent again %d times", maxResends)
 )

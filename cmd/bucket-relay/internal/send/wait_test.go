@@ -227,11 +227,11 @@ func TestWaitSaysWhyAFileCannotBeSentAgain(t *testing.T) {
 			return os.Mkdir(w.paths[0], 0o700)
 		},
 		lost + "it was already sent again 5 times": func(w *waitRun) error { w.results[0].copies[0].resends = maxResends; return nil },
-		"f0 a lost the collector has left the cluster, and the file cannot be sent again: no other collector can take its place": func(w *waitRun) error {
+		"f0 a lost the inbox has left the cluster, and the file cannot be sent again: no other inbox can take its place": func(w *waitRun) error {
 			w.setTable(fsm.ModeAll)
 			return nil
 		},
-		"f0 a unknown it was not reported as processed within 23 hours, and a collector remembers it for only a day": func(w *waitRun) error {
+		"f0 a unknown it was not reported as processed within 23 hours, and an inbox remembers it for only a day": func(w *waitRun) error {
 			w.results[0].copies[0].receivedAt = time.Now().Add(-MaxWait)
 			return nil
 		},

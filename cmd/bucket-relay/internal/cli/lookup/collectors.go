@@ -81,7 +81,7 @@ func JoinCollectors(known httpapi.Catalog, ids []string) string {
 // WithCollectorHint adds a remedy to the error for an unknown collector.
 func WithCollectorHint(c *cli.Call, err error) error {
 	if errors.Is(err, httpapi.ErrNotFound) {
-		return fmt.Errorf("%w; %s lists the collectors", err, c.Suggest("collectors"))
+		return fmt.Errorf("%w; %s lists the inboxes", err, c.Suggest("collectors"))
 	}
 	return err
 }

@@ -15,7 +15,7 @@ func CompleteClusters(ctx context.Context, c *httpapi.Client) ([]string, error) 
 	var found []string
 	for name, cluster := range table.Clusters {
 		found = append(found, cobra.CompletionWithDesc(name,
-			"mode "+string(cluster.Mode)+", "+console.Count(len(cluster.Collectors), "collector", "collectors")))
+			"mode "+string(cluster.Mode)+", "+console.Count(len(cluster.Collectors), "inbox", "inboxes")))
 	}
 	return found, err
 }
@@ -29,7 +29,7 @@ func CompleteCollectors(ctx context.Context, c *httpapi.Client) ([]string, error
 		for _, m := range cluster.Collectors {
 			found = append(found, cobra.CompletionWithDesc(m.ID, "cluster "+name))
 			if arg := names.Argument(m.ID); arg != m.ID {
-				found = append(found, cobra.CompletionWithDesc(arg, "collector "+m.ID))
+				found = append(found, cobra.CompletionWithDesc(arg, "inbox "+m.ID))
 			}
 		}
 	}

@@ -71,7 +71,7 @@ func MoveTarget(ctx context.Context, c *httpapi.Client, from httpapi.Queue, to s
 		return found.Queue(), cmp.Or(httpapi.ShortName(found.CollectorName), found.Queue()), nil
 	}
 	if _, _, ok := httpapi.CutQueueName(name); !ok || to == "" {
-		return "", "", cli.Usage(fmt.Errorf("--to %q: want an inbox of cluster %s, CLUSTER@COLLECTOR or CLUSTER@", to, console.Printable(from.Cluster)))
+		return "", "", cli.Usage(fmt.Errorf("--to %q: want an inbox of cluster %s, CLUSTER@INBOX or CLUSTER@", to, console.Printable(from.Cluster)))
 	}
 	return name, name, nil
 }

@@ -52,11 +52,3 @@ func Failover(text string) string {
 	}
 	return message.Duration(d)
 }
-
-// PauseKind returns the word that messages use for the kind of a pause.
-func PauseKind(kind string) string {
-	if kind == httpapi.PauseCollector {
-		return "inbox"
-	}
-	return kind
-}

@@ -51,7 +51,7 @@ them, and repeat --send and --collect.`,
 	}
 	flags := cmd.Flags()
 	send := flags.StringArray("send", nil, "allow sending files to this `cluster`; '*' matches all clusters")
-	collect := flags.StringArray("collect", nil, "allow running collectors of this `cluster`; '*' matches all clusters")
+	collect := flags.StringArray("collect", nil, "allow receiving the files of this `cluster`; '*' matches all clusters")
 	read := flags.Bool("read", false, "allow reading the status of all nodes")
 	admin := flags.Bool("admin", false, "allow all operations")
 	expires := flags.String("expires", "90d", "lifetime of the token, such as 365d or 12h")
@@ -144,7 +144,7 @@ func collectorURL(ctx context.Context, node *httpapi.Client, cluster string) str
 			return "https://" + net.JoinHostPort(to.Address, strconv.Itoa(to.Port)) + "/"
 		}
 	}
-	return "https://COLLECTOR:PORT/"
+	return "https://HOST:PORT/"
 }
 
 // serversOf returns the URLs of members that a client can follow.
@@ -205,7 +205,7 @@ func newTokensReport(all httpapi.TokenList, sites []httpapi.Site) tokensReport {
 }
 
 func printTokens(w io.Writer, all tokensReport, known httpapi.Catalog) {
-	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "COLLECTORS", "SITES")
+	out := console.NewTable("ID", "SCOPES", "MADE BY", "MADE", "ENDS", "STATE", "INBOXES", "SITES")
 	bySite := func(a, b usedToken) int {
 		return cmp.Or(httpapi.CompareNames(cmp.Or(a.Site, firstNames(a.Sites)), cmp.Or(b.Site, firstNames(b.Sites))), a.Made.Compare(b.Made))
 	}
@@ -256,7 +256,7 @@ To lock out a site, use 'bucket-relay sites revoke', which finds all its tokens.
 func printRevokedCollectors(ctx context.Context, c *cli.Call) {
 	all, err := c.Node.Tokens(ctx)
 	if err != nil {
-		fmt.Fprintf(c.Stderr, "cannot list the collectors that are registered with this token (%v); see %s\n",
+		fmt.Fprintf(c.Stderr, "cannot list the inboxes that are registered with this token (%v); see %s\n",
 			cli.Explain(err), c.Suggest("token", "ls"))
 		return
 	}
@@ -273,7 +273,7 @@ func printRevokedCollectors(ctx context.Context, c *cli.Call) {
 			console.Printable(site), c.Suggest("collectors"))
 		return
 	}
-	fmt.Fprintln(c.Stderr, "the collectors that are registered with this token receive no more files, and their queued files are kept; to remove the collectors, run:")
+	fmt.Fprintln(c.Stderr, "the inboxes that are registered with this token receive no more files, and their queued files are kept; to remove the inboxes, run:")
 	known := lookup.LoadCatalog(ctx, c.Node)
 	for _, id := range all.Tokens[i].Collectors {
 		fmt.Fprintln(c.Stderr, "  "+c.CommandLine("collectors", "rm", known.Argument(id)))

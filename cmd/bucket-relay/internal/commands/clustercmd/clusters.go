@@ -77,7 +77,7 @@ func (l collectorLabels) of(name string, cluster httpapi.Cluster) (labels []stri
 }
 
 func printClusters(w io.Writer, table httpapi.Clusters, labels collectorLabels) {
-	columns := []string{"CLUSTER", "MODE", "KEY", "COLLECTORS"}
+	columns := []string{"CLUSTER", "MODE", "KEY", "INBOXES"}
 	for _, cluster := range table.Clusters {
 		// Add the column only if it is needed, because scripts may expect COLLECTORS to come last.
 		if cluster.Failover() == "never" {

@@ -111,7 +111,7 @@ func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Member
 	}
 	collectorNames := table.CollectorNames(names)
 	label := func(m httpapi.ClusterCollector) string { return cmp.Or(collectorNames.Name(m.ID), m.ID) }
-	out := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
+	out := console.NewTable("INBOX", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, name := range slices.SortedFunc(maps.Keys(table.Clusters), httpapi.CompareNames) {
 		collectors := slices.Clone(table.Clusters[name].Collectors)
 		slices.SortFunc(collectors, func(a, b httpapi.ClusterCollector) int { return httpapi.CompareNames(label(a), label(b)) })
@@ -133,7 +133,7 @@ func printCollectors(w io.Writer, table httpapi.Clusters, members httpapi.Member
 			out.Add(view.WithID(collectorNames.Name(m.ID), m.ID, wide), name, m.Where(), nameOr(names, m.Node), state)
 		}
 	}
-	cli.PrintOr(w, out, "there are no collectors")
+	cli.PrintOr(w, out, "there are no inboxes")
 }
 
 func nameOr(names map[string]string, id string) string {
@@ -146,7 +146,7 @@ func nameOr(names map[string]string, id string) string {
 // NewDrain returns the command drain.
 func NewDrain() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "drain COLLECTOR [--undo]",
+		Use:   "drain INBOX [--undo]",
 		Short: "Stop routing new files to an inbox",
 		Long: `Stop routing new files to an inbox, until you run the command with --undo. Queued
 files are still delivered. A worker's unread files move to the other workers.

@@ -18,9 +18,9 @@ const returnTime = 2 * time.Second
 
 func newCollectorsRemove() *cobra.Command {
 	return cli.NodeCommand(&cobra.Command{
-		Use:     "rm COLLECTOR",
+		Use:     "rm INBOX",
 		Aliases: []string{"remove"},
-		Short:   "Remove a collector permanently",
+		Short:   "Remove an inbox permanently",
 		Long: `Remove an inbox that will not return. First stop its node, or close it there
 with 'bucket-relay close', because an open inbox registers again at once.
 
@@ -54,16 +54,16 @@ func runCollectorsRemove(ctx context.Context, c *cli.Call) error {
 	after, err := awaitReturn(ctx, c.Node, before)
 	switch {
 	case err != nil:
-		fmt.Fprintf(c.Stderr, "cannot determine whether collector %s passed to another node or registered again (%v); check %s before you repeat this command\n",
+		fmt.Fprintf(c.Stderr, "cannot determine whether inbox %s passed to another node or registered again (%v); check %s before you repeat this command\n",
 			label, err, c.Suggest("collectors"))
 	case after.ID != "" && after.Node != before.Node:
 		return showHandover(ctx, c, label, after)
 	case after.ID != "":
 		return showRunning(ctx, c, label, before)
 	case mayBeRunning(before):
-		fmt.Fprintf(c.Stderr, "note: collector %s will register again unless its inbox is closed or its node is stopped\n", label)
+		fmt.Fprintf(c.Stderr, "note: inbox %s will register again unless it is closed or its node is stopped\n", label)
 	}
-	return c.DoneWith("removed", id, label, "collector %s is removed")
+	return c.DoneWith("removed", id, label, "inbox %s is removed")
 }
 
 // awaitReturn returns the entry that has the id of a removed collector, or the zero value. It waits for an entry only
@@ -89,7 +89,7 @@ func showHandover(ctx context.Context, c *cli.Call, label string, successor http
 	if c.JSON {
 		return c.PrintJSON(map[string]string{"removed": successor.ID, "handed_over_to": successor.Node})
 	}
-	return c.Done("removed", label, "collector %s passed to node "+nameOr(lookup.NodeNames(ctx, c.Node), successor.Node)+
+	return c.Done("removed", label, "inbox %s passed to node "+nameOr(lookup.NodeNames(ctx, c.Node), successor.Node)+
 		", which was waiting for it; do not repeat this command")
 }
 
@@ -103,7 +103,7 @@ func showRunning(ctx context.Context, c *cli.Call, label string, before httpapi.
 			meanwhile = "It is still draining"
 		}
 	}
-	fmt.Fprintf(c.Stderr, "warning: collector %s is running, and will register again after every removal; "+
+	fmt.Fprintf(c.Stderr, "warning: inbox %s is running, and will register again after every removal; "+
 		"first run %s on its node, or stop that node\n%s\n", label, cli.Suggest("close", "DIRECTORY"), meanwhile)
 	if c.JSON {
 		return c.PrintJSON(struct {
@@ -111,5 +111,5 @@ func showRunning(ctx context.Context, c *cli.Call, label string, before httpapi.
 			RegisteredAgain bool   `json:"registered_again"`
 		}{before.ID, true})
 	}
-	return c.Done("removed", label, "collector %s was removed, and has registered again")
+	return c.Done("removed", label, "inbox %s was removed, and has registered again")
 }

@@ -218,7 +218,7 @@ type historyRow struct{ at, sender, collector, size, sum, name string }
 // Add implements httpapi.HistoryWriter.
 func (t *historyTable) Add(d httpapi.Delivery) error {
 	if t.sender == 0 {
-		t.add(historyRow{at: "TIME (UTC)", sender: "SENDER", collector: "COLLECTOR", size: "BYTES", sum: "SHA-256", name: "NAME"})
+		t.add(historyRow{at: "TIME (UTC)", sender: "SENDER", collector: "INBOX", size: "BYTES", sum: "SHA-256", name: "NAME"})
 	}
 	t.add(historyRow{
 		at:        d.Time.UTC().Format(stepTime),

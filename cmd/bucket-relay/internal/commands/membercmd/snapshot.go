@@ -69,7 +69,7 @@ func newSnapshotRestore() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE|-",
 		Short: "Restore the network's state from a snapshot",
-		Long: `Replace the network's clusters, inboxes and nodes with those of a snapshot. The
+		Long: `Replace the network's clusters, inboxes and nodes from a snapshot. The
 inboxes that are registered now are kept, because files may be queued for them.
 
 To replace the only member of a network, use
@@ -96,7 +96,7 @@ func newSnapshotInspect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Show the contents of a snapshot",
-		Long: `Verify a snapshot's checksum and show its contents. No running node is required.`,
+		Long:  `Verify a snapshot's checksum and show its contents. No running node is required.`,
 		Example: `  sudo bucket-relay snapshot inspect network.snap
   gunzip -c network.snap.gz | bucket-relay snapshot inspect - --json`,
 		Args:              cobra.ExactArgs(1),
@@ -121,7 +121,7 @@ func contents(s offline.SnapshotInfo) string {
 		collectors += len(c.Collectors)
 	}
 	return fmt.Sprintf("network %s at revision %d, %s, %s, %s, %s", console.Printable(s.NetworkID), s.Index,
-		console.Count(len(s.Clusters), "cluster", "clusters"), console.Count(collectors, "collector", "collectors"),
+		console.Count(len(s.Clusters), "cluster", "clusters"), console.Count(collectors, "inbox", "inboxes"),
 		console.Count(len(s.Nodes), "node", "nodes"), console.Count(len(s.Tokens), "token", "tokens"))
 }
 
@@ -133,7 +133,7 @@ func printSnapshot(w io.Writer, s offline.SnapshotInfo, wide bool) {
 		nodes.Add(n.Name, n.HTTP, n.NodeID)
 	}
 	clusters := console.NewTable("CLUSTER", "MODE", "KEY", "FAILOVER")
-	collectors := console.NewTable("COLLECTOR", "CLUSTER", "ADDRESS", "NODE", "STATE")
+	collectors := console.NewTable("INBOX", "CLUSTER", "ADDRESS", "NODE", "STATE")
 	for _, c := range s.Clusters {
 		clusters.Add(c.Name, c.Mode, c.Key, view.Failover(c.FailoverAfter))
 		slices.SortFunc(c.Collectors, func(a, b offline.SnapshotCollector) int {

@@ -13,7 +13,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/console"
 	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/lookup"
-	"github.com/bucket-relay/bucket-relay/cmd/bucket-relay/internal/cli/view"
 	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk/userdb"
@@ -68,7 +67,7 @@ func checkPauseArgs(kind, name string) error {
 		return fmt.Errorf("the first argument must be outbox, queue or collector, not %q", kind)
 	}
 	if name == "" {
-		return fmt.Errorf("the name of the %s is empty", kind)
+		return fmt.Errorf("the name of the %s is empty", httpapi.PauseNoun(kind))
 	}
 	return nil
 }
@@ -77,7 +76,7 @@ func checkPauseArgs(kind, name string) error {
 func showPauses(c *cli.Call, known httpapi.Catalog, paused httpapi.Paused) error {
 	err := cli.Show(c, paused, nil, func(w io.Writer, paused httpapi.Paused) {
 		for _, p := range paused.All() {
-			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", view.PauseKind(p.Kind), pauseLabel(known, p), p)))
+			fmt.Fprintln(w, console.Printable(fmt.Sprintf("%s %s is %s", httpapi.PauseNoun(p.Kind), pauseLabel(known, p), p)))
 		}
 		switch {
 		case paused.Warning != "":
@@ -175,7 +174,7 @@ func showResumed(c *cli.Call, known httpapi.Catalog, kind string, ids []string) 
 		}{ids[0], ids[1:]})
 	}
 	for _, id := range ids {
-		fmt.Fprintln(c.Stdout, console.Printable(view.PauseKind(kind)+" "+pauseLabel(known, httpapi.Pause{Kind: kind, Name: id})+" resumed"))
+		fmt.Fprintln(c.Stdout, console.Printable(httpapi.PauseNoun(kind)+" "+pauseLabel(known, httpapi.Pause{Kind: kind, Name: id})+" resumed"))
 	}
 	return nil
 }

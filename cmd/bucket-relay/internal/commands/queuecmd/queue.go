@@ -57,7 +57,7 @@ queue resumes by itself. A stuck queue comes first, with a reason and a remedy.`
 			case *outbox != "":
 				fmt.Fprintf(w, "there are no queues in an outbox named %s on %s\n", console.Printable(*outbox), lookup.QueueOwner(ctx, c.Node, *node))
 			default:
-				fmt.Fprintf(w, "there are no queues on %s: none of its files are waiting for a collector\n", lookup.QueueOwner(ctx, c.Node, *node))
+				fmt.Fprintf(w, "there are no queues on %s: none of its files are waiting for an inbox\n", lookup.QueueOwner(ctx, c.Node, *node))
 			}
 		})
 	})
@@ -120,9 +120,9 @@ func queueTargets(ctx context.Context, c *httpapi.Client) ([]string, error) {
 	table, err := c.Clusters(ctx, 0, 0)
 	var found []string
 	for name, cluster := range table.Clusters {
-		found = append(found, cobra.CompletionWithDesc(httpapi.QueueName(name, ""), "any collector of cluster "+name))
+		found = append(found, cobra.CompletionWithDesc(httpapi.QueueName(name, ""), "any inbox of cluster "+name))
 		for _, m := range cluster.Collectors {
-			found = append(found, cobra.CompletionWithDesc(httpapi.QueueName(name, m.ID), "collector "+m.ID))
+			found = append(found, cobra.CompletionWithDesc(httpapi.QueueName(name, m.ID), "inbox "+m.ID))
 		}
 	}
 	return found, err
@@ -135,7 +135,7 @@ func newQueueUnpack() *cobra.Command {
 		Long: `Move the queued files of an outbox back into its directory. Stop the node first.
 Do this before bucket-relay for Node.js or another tool takes over the outbox.
 
-The next program sends the files to every inbox, even one that already has them.
+The next program sends the files to every inbox, even if it already has them.
 The files of an ordered outbox lose their order. Dead letters stay in .relay/dead.`,
 		Example:           `  sudo bucket-relay queue unpack /srv/A`,
 		Args:              cobra.ExactArgs(1),
@@ -158,7 +158,7 @@ func printUnpacked(w io.Writer, u offline.Unpacked) {
 		fmt.Fprintf(w, "%s renamed because a newer file has the same name\n", console.Count(u.Renamed, "file was", "files were"))
 	}
 	if u.Again > 0 {
-		fmt.Fprintf(w, "%s may be delivered to some collectors a second time\n", console.Count(u.Again, "file", "files"))
+		fmt.Fprintf(w, "%s may be delivered to some inboxes a second time\n", console.Count(u.Again, "file", "files"))
 	}
 	if u.Dead > 0 {
 		fmt.Fprintf(w, "%s in .relay/dead/\n", console.Count(u.Dead, "dead letter remains", "dead letters remain"))

@@ -26,7 +26,7 @@ const siteQueueHelp = `With --site, the site permits the change if the queue's i
 
 func newQueueMove() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "move QUEUE [--to COLLECTOR]",
+		Use:   "move QUEUE [--to INBOX]",
 		Short: "Move a queue's files to another inbox",
 		Long: `Move the files of a queue to another inbox. Without --to, they are routed again
 like new files. For an ordered queue, drain the inbox and omit --to. --to accepts
@@ -211,7 +211,7 @@ func (q *queueChange) warn(c *cli.Call, queue httpapi.Queue, found httpapi.Queue
 		}
 	}
 	if !q.confirmed && found.Files > 0 {
-		fmt.Fprintf(w, "if another collector needs these files, use %s with --to instead\n", c.SuggestForNode("queue", "move", c.Args[0]))
+		fmt.Fprintf(w, "if another inbox needs these files, use %s with --to instead\n", c.SuggestForNode("queue", "move", c.Args[0]))
 	}
 }
 

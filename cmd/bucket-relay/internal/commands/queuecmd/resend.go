@@ -43,7 +43,7 @@ type resendFlags struct {
 func NewResend() *cobra.Command {
 	var o resendFlags
 	cmd := &cobra.Command{
-		Use:   "resend (--since TIME | --all | --unfinished) [--match PATTERN] [--site SITE] [--to COLLECTOR]",
+		Use:   "resend (--since TIME | --all | --unfinished) [--match PATTERN] [--site SITE] [--to INBOX]",
 		Short: "Send archived files again",
 		Long:  resendHelp,
 		Example: `  sudo bucket-relay resend --since 7d --match hello.txt --dry-run
@@ -58,7 +58,7 @@ func NewResend() *cobra.Command {
 		"select files whose original names match this `pattern` of the option match, such as '*.csv' or 'Shows/'; can be repeated")
 	o.node = nodeFlag(cmd)
 	cmd.Flag("site").Usage = "resend the files of this `site`, or of all sites that match a pattern such as 'shop-*'"
-	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `collector` (default: follow the rules)")
+	cmd.Flags().StringVar(&o.selected.To, "to", "", "send only to this `inbox` (default: follow the rules)")
 	cmd.Flags().BoolVar(&o.selected.IgnoreRules, "ignore-rules", false, "with --to, also send files that the rules send to other clusters or to none")
 	o.outbox = outboxFlag(cmd, "use only this outbox's archive")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show how many files would be sent, and send nothing")

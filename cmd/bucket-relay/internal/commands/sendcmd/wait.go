@@ -40,7 +40,7 @@ func checkWait(ctx context.Context, sender *send.Sender, s *sendProgress) error 
 	for _, id := range slices.Sorted(maps.Keys(unable)) {
 		fmt.Fprintf(s.Stderr, "%s: %s\n", s.collectorName(id), cli.Explain(unable[id]))
 	}
-	return cli.WithExitCode(fmt.Errorf("nothing was sent, because --wait does not work with %s", console.Count(len(unable), "collector", "collectors")), exitNotAcknowledged)
+	return cli.WithExitCode(fmt.Errorf("nothing was sent, because --wait does not work with %s", console.Count(len(unable), "inbox", "inboxes")), exitNotAcknowledged)
 }
 
 // isJob reports whether a worker has taken a file, and says so if the command cannot find that out.

@@ -357,7 +357,6 @@ func localCommand(change *setup.Change, args ...string) string {
 	return command
 }
 
-
 // queryInboxes returns the inboxes that a node can list quickly.
 func queryInboxes(ctx context.Context, node *httpapi.Client) []httpapi.Spool {
 	return slices.DeleteFunc(querySpools(ctx, node), func(s httpapi.Spool) bool { return s.Inbox == nil })

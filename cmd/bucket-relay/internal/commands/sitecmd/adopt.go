@@ -122,7 +122,7 @@ func printAdoption(c *cli.Call, w io.Writer, result httpapi.AdoptedSites, saved 
 		fmt.Fprintln(w, "a site with newer rights keeps them; after it has reconnected, "+c.Suggest("sites", "adopt")+" lists them")
 	default:
 		fmt.Fprintln(w, "without a snapshot, earlier revocations are lost: revoke each stolen or replaced device again")
-		fmt.Fprintln(w, "a site's collector misses the files that are sent before "+c.Suggest("collectors")+" lists it")
+		fmt.Fprintln(w, "a site's inbox misses the files that are sent before "+c.Suggest("collectors")+" lists it")
 	}
 	printPaused(c, w, result.Paused)
 }

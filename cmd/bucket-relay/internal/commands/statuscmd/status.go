@@ -126,7 +126,8 @@ func printStatus(w io.Writer, r statusReport) {
 		d.print(out)
 	}
 	for _, p := range r.Pauses {
-		out.add("paused", view.PauseKind(p.Kind)+" "+cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)+strings.TrimPrefix(p.String(), "paused"))
+		name := cmp.Or(httpapi.ShortName(p.CollectorName), p.Name)
+		out.add("paused", httpapi.PauseNoun(p.Kind)+" "+name+strings.TrimPrefix(p.String(), "paused"))
 	}
 	for _, e := range r.Expectations {
 		if r.isListed(e) {
