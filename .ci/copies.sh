@@ -1,4 +1,4 @@
-# The part of .ci/tutorial that copies directories. It runs on n2 after getting-started.md.
+# The part of .ci/tutorial that copies directories. It runs on n2 after form_network.
 
 # only_reads DIRECTORY fails if the sandbox lets the service write there.
 only_reads() {

@@ -120,7 +120,7 @@ network_state() {
 # three_nodes checks the README's section. Its last two commands query the API, and pipeline.md has run the others.
 three_nodes() {
   local commands command
-  mapfile -t commands < <(sed -n '/^## Three nodes/,/^{"healthy"/s/^[n0-9,]*\$ //p' README.md | sed 's/  *# .*//')
+  mapfile -t commands < <(sed -n '/^## Build a pipeline/,/^{"healthy"/s/^[n0-9,]*\$ //p' README.md | sed 's/  *# .*//')
   for command in "${commands[@]:0:${#commands[@]}-2}"; do
     grep -qxF "$command" deploy/manual/tutorials/pipeline.md || fail "pipeline.md lacks the README's command: $command"
   done

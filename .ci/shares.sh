@@ -1,5 +1,5 @@
 # The part of .ci/tutorial that starts the service beside dead shares, and with unusual names. It runs on n1 after
-# getting-started.md. bindfs stands in for the server of a share.
+# form_network. bindfs stands in for the server of a share.
 
 # sends DIRECTORY NAME waits until a file has passed from an outbox of n1 to its inbox. DIRECTORY is a shell word.
 sends() {

@@ -83,6 +83,7 @@ next_wishes() {
 
   run_section deploy/manual/tasks/directories.md 'Add a directory'
   run_section deploy/manual/tasks/directories.md 'Change an option'
+  on b 'sudo bucket-relay add --user bob' >/dev/null # for bob's private files
   on b 'echo secret >$(mktemp -p to-a)'
   retry on a 'grep secret from-b/tmp.*; rm from-b/*'
 
@@ -217,7 +218,7 @@ two_machines() {
   permissions
 
   reset_both
-  run_section $page 'Without root or systemd'
+  run_section deploy/manual/tasks/installing.md 'Without root or systemd'
   on a 'bucket-relay add --send files --archive kept; echo mine >A/mine'
   retry on b 'cat B/mine'
   retry on a 'cat kept/mine'

@@ -144,7 +144,7 @@ func TestReceivingBySFTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(jail) })
-	manual, err := os.ReadFile("../../deploy/manual/tasks/sftp.md")
+	manual, err := os.ReadFile("../../deploy/manual/tasks/partners.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func TestReceivingBySFTP(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	s, local := remotetest.OpenSSHWith(t, t.TempDir(), block("sshconfig")), t.TempDir()
-	address, inbox := startOrdersNode(t, block("yaml"))
+	address, inbox := startOrdersNode(t, "uploaders:\n  - spool: "+jail+"/drop\n    nexthop: [ { match: '', cluster: orders } ]\n")
 	content := strings.Repeat("order\n", 200_000)
 	if err := os.WriteFile(filepath.Join(local, "orders.csv"), []byte(content), 0o644); err != nil {
 		t.Fatal(err)

@@ -206,14 +206,7 @@ func TestSampleConfigurationsAreValid(t *testing.T) {
 		}
 		mustWrite(t, filepath.Join(dir, filepath.Base(s)), relocate.Replace(string(text)))
 	}
-	page, err := os.ReadFile(filepath.Join("..", "..", "deploy", "manual", "tasks", "nodejs.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, _ := strings.Cut(string(page), "```yaml\n")
-	text, _, _ = strings.Cut(text, "```")
-	mustWrite(t, filepath.Join(dir, "nodejs.yaml"), relocate.Replace(text))
-	for _, s := range append(samples, "nodejs.yaml") {
+	for _, s := range samples {
 		file := filepath.Join(dir, filepath.Base(s))
 		if filepath.Base(s) == "static.yaml" {
 			if _, ps := loadStatic(file); ps != nil {

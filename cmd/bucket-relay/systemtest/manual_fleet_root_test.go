@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/node/config"
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
 )
 
@@ -33,8 +32,6 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	var tills sync.WaitGroup
 	t.Cleanup(tills.Wait)
 	startTill := func(name string) { tills.Go(func() { hosts[name].reportStock(t) }) }
-	storedToken := func() string { return mustRead(t, filepath.Join(hosts["shop-3"].dataDir(), config.RenewedTokenFile)) }
-	var trialToken string
 	after := map[string]func(){
 		"Set up the centre": hosts["hub"].sendOnlyRenamedFiles,
 		"A price list for all": func() {
@@ -49,14 +46,8 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			}
 			startTill("shop-1")
 			startTill("shop-3")
-			trialToken = storedToken()
 		},
 		"A missing file": func() { startTill("shop-2") },
-		"A renewal": func() {
-			if storedToken() == trialToken {
-				t.Error("shop-3 has not stored a new token")
-			}
-		},
 		"A theft": func() { hosts["shop-2"].edit("/srv/relay/out/sales/forged.csv", "forged") },
 		"A replacement": func() {
 			hosts["new-device"].awaitOnly("/srv/relay/in/prices", "prices.csv", "apples,0.50\n")
@@ -68,7 +59,6 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	working := []string{"shop-1", "new-device", "shop-3"}
 	before := map[string]func(){
 		"Make the hub redundant":   func() { hosts["shop-3"].kill() },
-		"The last shop catches up": func() { hosts["shop-3"].run("systemctl start bucket-relay") },
 		"Lose the first hub": func() {
 			w.destroy(0, hosts["hub"].node)
 			hosts["shop-1"].kill() // its file names only the lost hub
@@ -76,7 +66,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			hosts.checkExchange(t, working...)
 		},
 	}
-	after["Replace the network key"] = func() { hosts["hub"].await("bucket-relay key status | grep -c '^  site '", "1") }
+	after["Make the hub redundant"] = hosts.replaceNetworkKey
 	after["Lose the first hub"] = func() { hosts.checkExchange(t, working...) }
 	for section := range strings.SplitSeq(page, "\n## ") {
 		heading, _, _ := strings.Cut(section, "\n")
@@ -96,6 +86,29 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	for heading := range after {
 		t.Errorf("the page has no section %q", heading)
 	}
+}
+
+// replaceNetworkKey takes the steps of security.md while shop-3 is switched off, and lets that shop catch up.
+func (hosts taskHosts) replaceNetworkKey() {
+	hub := hosts["hub"]
+	hub.run("(umask 077; bucket-relay key new > new.key)")
+	for _, name := range fleetHubs {
+		hosts[name].run("bucket-relay key add new.key")
+	}
+	hub.await("bucket-relay key carry --before now", "approved 3 sites for the network key …")
+	hub.await("bucket-relay key status", "site shop-3: approved…\n"+
+		"next: keep the old network key, and wait until the approved sites have stored their new tokens")
+	hub.await("bucket-relay key status | grep -c '^  site '", "1")
+
+	hosts["shop-3"].run("systemctl start bucket-relay")
+	hub.await("bucket-relay sites", "3 of 3 sites have the members' addresses: …")
+	hub.await("bucket-relay health", "… 3 voters: can lose 1 more node")
+	hub.await("bucket-relay key status", "next: run 'bucket-relay key remove' on hub, hub-2, hub-3")
+	for _, name := range fleetHubs {
+		hosts[name].run("bucket-relay key remove")
+	}
+	hub.await("bucket-relay key status", "next: nothing to do; all nodes have only this network key; …")
+	hub.run("bucket-relay backup save hub.backup")
 }
 
 // startFleetHosts returns three hubs and the sites, none of which is configured yet.

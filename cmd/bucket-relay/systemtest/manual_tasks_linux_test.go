@@ -249,3 +249,62 @@ func TestManualEncryptsWithPGP(t *testing.T) {
 	hub.each.stop()
 	bank.each.stop()
 }
+
+// manualSection returns the text between a heading of a page and the next heading.
+func manualSection(t *testing.T, page, heading string) string {
+	t.Helper()
+	_, section, found := strings.Cut(manualPage(t, page), "\n"+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no section %q", page, heading)
+	}
+	section, _, _ = strings.Cut(section, "\n##")
+	return section
+}
+
+// The new inbox gets the sibling's older result, and lets a later run replace it.
+func TestManualRefillsAnArchive(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	if _, err := exec.LookPath("rsync"); err != nil {
+		t.Skip(err)
+	}
+	hosts := startTaskHosts(t, "new")
+	hub, replacement := hosts["hub"], hosts["new"]
+	hub.run("mkdir /srv/library")
+	hub.run("bucket-relay add --copy jobs=/srv/library --collect jobs=/srv/jobs --send archive=/srv/out --collect archive=/srv/archive")
+	hub.run("bucket-relay each /srv/jobs --out /srv/out -- tr a-z A-Z")
+	hub.await("test -d /srv/jobs/.relay/each", "")
+	hub.run("echo first > /srv/library/a.txt && bucket-relay wait")
+	hub.await("cat /srv/archive/a.txt", "FIRST")
+	hosts.addSite("new", "archive", "/srv/archive")
+	replacement.checkFiles("/srv/archive")
+
+	hub.run("ln -s /srv/archive sibling")
+	section := manualSection(t, "tasks/nodes.md", "### Refill an archive")
+	hosts.followText(t, "tasks/nodes.md", strings.Replace(section, "root@hub:/srv/archive/", "sibling/", 1))
+
+	replacement.await("cat /srv/archive/a.txt", "FIRST")
+	hub.run("echo second > /srv/library/a.txt && bucket-relay wait")
+	replacement.await("cat /srv/archive/a.txt", "SECOND")
+	replacement.checkFiles("/srv/archive", "a.txt")
+	hub.each.stop()
+}
+
+// The sender still retains the unread file, and must not deliver it to the moved inbox again.
+func TestManualMovesAnInbox(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	hosts := startTaskHosts(t)
+	hub := hosts["hub"]
+	hub.run("bucket-relay add --collect sales=/srv/sales,processed --send sales=/srv/out")
+	hub.run("echo unread > /srv/out/unread.txt && bucket-relay wait --processed=false")
+
+	hub.run("mkdir /srv/disk")
+	section := manualSection(t, "tasks/operating.md", "## Move an inbox")
+	hosts.followText(t, "tasks/operating.md", strings.ReplaceAll(section, "/data/", "/srv/disk/"))
+
+	hub.run("echo later > /srv/out/later.txt && bucket-relay wait --processed=false")
+	hub.checkFiles("/srv/disk/sales", "later.txt", "unread.txt")
+	hub.run("rm /srv/disk/sales/*.txt && bucket-relay wait")
+	hub.checkFiles("/srv/disk/sales")
+}
