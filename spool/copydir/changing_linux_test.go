@@ -7,6 +7,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -216,7 +218,7 @@ func TestBusyFileIsNotTornByAChangeThatKeepsItsStamp(t *testing.T) {
 			}
 			return nil
 		}))
-		got := r.produce(20*time.Second, busyPeriod, func(n int) { r.write(version(n)) })
+		got := r.produce(intake.Interval(bufferSize)+10*time.Second, busyPeriod, func(n int) { r.write(version(n)) })
 		if len(got) != 1 || strings.Trim(got[0][2:], got[0][2:3]) != "" {
 			r.t.Errorf("want one whole version, got %.10q", got)
 		}
@@ -282,6 +284,33 @@ func TestReadOfALargeFileEndsSoonAfterAChange(t *testing.T) {
 		}))
 		if r.start(); reads != batchBytes/bufferSize {
 			r.t.Errorf("%d reads", reads)
+		}
+	})
+}
+
+// The kernel reports a write error to only one sync, so the last sync of such a copy succeeds.
+func TestLargeCopyIsRepeatedAfterAnEarlySyncHasFailed(t *testing.T) {
+	run(t, func(r *rig) {
+		r.write("large=")
+		r.must(os.Truncate(r.path("large"), batchBytes+1))
+		var copies, syncs atomic.Int64
+		r.faults.FailWhen(func(op disktest.Op) error {
+			switch {
+			case !strings.HasPrefix(op.Name, largePrefix):
+			case op.Kind == "create":
+				copies.Add(1)
+			case op.Kind == "sync" && copies.Load() == 1:
+				if isFirst := syncs.Add(1) == 1; isFirst {
+					return syscall.EIO
+				}
+			}
+			return nil
+		})
+		r.start()
+		time.Sleep(time.Minute)
+		r.scan()
+		if _, items := r.dequeue(first); len(items) != 1 || copies.Load() != 2 {
+			r.t.Errorf("%d files are queued after %d copies", len(items), copies.Load())
 		}
 	})
 }

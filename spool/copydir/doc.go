@@ -7,7 +7,7 @@
 // Package intake finds the complete files, and [Source] reads them. Each new version of a file then takes four steps:
 //
 //	P1 append an entry for the version to the log, sync                scanner.go
-//	P2 copy the file into stage/, sync                                 batch.go, staging.go
+//	P2 copy the file into stage/, sync                                 batch.go, staging.go, writer.go
 //	P3 append the queues' new cursors and the staged name, sync        staging.go
 //	P4 move the staged copy into its queues                            staging.go
 //

@@ -1,18 +1,12 @@
 package copydir
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"hash"
-	"io/fs"
 	"slices"
 	"time"
 
-	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
-	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
@@ -28,8 +22,6 @@ const (
 	// minSealedSize is the size from which a copy is sealed at once with the digest of its original, so that the uploader need
 	// not hash it. Hashing a smaller copy again takes at most 10 ms.
 	minSealedSize = 16 << 20
-	// writeBehindBytes is the interval at which a large copy goes to the disk while it is still being made.
-	writeBehindBytes = 4 << 20
 )
 
 var errNotQueued = errors.New("cannot move copies into their queues; the node's log has the cause")
@@ -201,152 +193,4 @@ func stagedFor(entry, name string, targets ledger.TargetSet) outbox.Staged {
 		file.To = append(file.To, intake.Recipient{Queue: target, Fixed: target != unassignedQueueOf(target)})
 	}
 	return file
-}
-
-// content describes the bytes of a version that has been read.
-type content struct {
-	sha256  spool.Digest
-	digest  ledger.Sum // the part of sha256 that the log stores
-	prefix  ledger.Sum // the digest of as many bytes as the previous version had; zero if that is unknown
-	changed time.Time  // of the original; only copyWriter.write sets it
-	tag     string     // likewise
-}
-
-// stagedWriter receives the content of a file from Source.Read.
-type stagedWriter struct {
-	file       disk.File     // nil if only the digest is needed
-	memory     *bytes.Buffer // replaces file for a capture; see unsettledFiles
-	pause      func() bool   // nil for a small file; see largeRead
-	prefixSize int64
-	isReread   bool // the record has the digest already
-
-	digest   hash.Hash
-	prefix   ledger.Sum
-	written  int64
-	modified time.Time
-	changed  time.Time
-	tag      string // has the hops of a file that an inbox has published
-	isClone  bool
-}
-
-// content describes the bytes that have been written.
-func (w *stagedWriter) content() content {
-	sum := spool.Digest(w.digest.Sum(nil))
-	return content{sha256: sum, digest: ledger.Sum(sum[:]), prefix: w.prefix}
-}
-
-// begin is called with the open original before its content is written.
-func (w *stagedWriter) begin(original disk.File) {
-	st := original.Opened()
-	w.modified = st.MTime
-	w.changed = st.Changed()
-	w.isClone = w.file != nil && st.Size >= minCloneSize && disk.Clone(w.file, original)
-	if w.isClone && w.isReread { // the clone has the blocks of the disk, so the digest must not come from the cache
-		disk.Evict(original)
-	}
-}
-
-// end is called with the open original after the last check for writers. On SMB, reading the tag breaks the lease that
-// this check needs.
-func (w *stagedWriter) end(original disk.File) {
-	if w.file != nil || w.memory != nil {
-		w.tag = original.Tag()
-	}
-}
-
-func (w *stagedWriter) Write(p []byte) (int, error) {
-	if w.pause != nil && w.written > 0 && w.written%batchBytes < int64(len(p)) {
-		if continues := w.pause(); !continues {
-			return 0, errAbandoned
-		}
-	}
-	rest := p
-	if n := w.prefixSize - w.written; n > 0 && n <= int64(len(p)) {
-		w.digest.Write(p[:n])
-		w.prefix = ledger.Sum(w.digest.Sum(nil))
-		rest = p[n:]
-	}
-	w.digest.Write(rest)
-	w.written += int64(len(p))
-	if w.memory != nil {
-		return w.memory.Write(p)
-	}
-	if w.file == nil || w.isClone {
-		return len(p), nil
-	}
-	if w.pause != nil && w.written%writeBehindBytes < int64(len(p)) {
-		disk.WriteBehind(w.file)
-	}
-	return w.file.Write(p)
-}
-
-// recordedVersion returns what Source.Read needs to read the recorded version.
-func recordedVersion(e ledger.Entry, r ledger.Record) remote.Version {
-	return remote.Version{Name: e.Name, ETag: r.Stamp.String()}
-}
-
-// stagedMode returns the mode of a copy. The queues have no other record of the executable bit.
-func stagedMode(e ledger.Entry) fs.FileMode {
-	if e.SendsBit {
-		return 0o740
-	}
-	return 0o640
-}
-
-// copyWriter copies recorded versions from the copied directory to the outbox's disk.
-type copyWriter struct {
-	dir       *sourceDir
-	unsettled *unsettledFiles
-	history   changeHistory
-	checkMode func(staged disk.File, mode fs.FileMode) error // only for a tree
-}
-
-// copyPlace says where and how a copy is written.
-type copyPlace struct {
-	dir   disk.Dir
-	name  string
-	free  disk.Space
-	syncs bool
-	pause func() bool
-}
-
-// write fails with remote.ErrChanged unless the file has the recorded stamp from the start of the read to its end, and with
-// errOtherContent unless it has the recorded digest.
-func (c *copyWriter) write(ctx context.Context, e ledger.Entry, r ledger.Record, to copyPlace) (read content, err error) {
-	if c.dir.isLeftOut(e.Name) {
-		return read, errExcluded
-	}
-	if !fits(to.free, r.Size) {
-		return read, errNoSpace
-	}
-	w := &stagedWriter{pause: to.pause, prefixSize: c.history[r.Key].previousSize, isReread: r.IsRead}
-	w.modified = time.UnixMilli(e.At) // for a directory
-	w.file, err = to.dir.Create(to.name, disk.CopyMode(stagedMode(e)))
-	if err != nil {
-		return read, err
-	}
-	defer func() { err = cmp.Or(w.file.Close(), err) }()
-	if c.dir.IsTree {
-		if err := c.checkMode(w.file, stagedMode(e)); err != nil {
-			return read, err
-		}
-	}
-	read, err = c.unsettled.readInto(ctx, recordedVersion(e, r), w)
-	if err != nil {
-		return read, err
-	}
-	read.changed = w.changed
-	read.tag = w.tag
-	if r.IsRead && read.digest != r.Digest {
-		return read, errOtherContent
-	}
-	if w.tag != "" {
-		if err := w.file.SetTag(w.tag); err != nil {
-			return read, err
-		}
-	}
-	if err := w.file.SetTimes(w.modified); err != nil || !to.syncs {
-		return read, err
-	}
-	return read, w.file.Sync()
 }

@@ -369,14 +369,6 @@ func Evict(f File) {
 	}
 }
 
-// WriteBehind makes the kernel begin to write a file's new data to the disk, so that a later Sync has less to wait for.
-// It makes nothing durable, and leaves any error to that Sync.
-func WriteBehind(f File) {
-	if file := osFileOf(f); file != nil {
-		_ = file.use("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) })
-	}
-}
-
 // osFileOf returns the file behind the wrappers of this package, or nil.
 func osFileOf(f File) *osFile {
 	switch f := f.(type) {

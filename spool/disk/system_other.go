@@ -53,9 +53,6 @@ func KeepAccessTime(File) {}
 // Evict has an effect only on Linux.
 func Evict(File) {}
 
-// WriteBehind has an effect only on Linux.
-func WriteBehind(File) {}
-
 // IdentityOf returns the identity of a regular file or directory in d. The name "." means d itself.
 func IdentityOf(d Dir, name string) (Identity, error) {
 	st, err := d.Stat(name)
