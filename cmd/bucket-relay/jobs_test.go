@@ -27,7 +27,7 @@ func TestJobsPrintsItsTableAsText(t *testing.T) {
 		`Films/Alien.mkv  farm-1  desk  12m      2        \x1b[2Jframe=18211`,
 		`a\nb             w2      -     -        -        -`,
 		`farm-3 (host laptop) has 2 jobs, and does not respond`,
-		`2 running, 3 sending results, 2 unknown, 37 waiting, 1 failed, 13 done; about 4h left`)
+		`2 running, 3 with results in transit, 2 unknown, 37 waiting, 1 failed, 13 done; about 4h left`)
 }
 
 func TestStatusShowsTheFirstJobsOfEachDirectory(t *testing.T) {

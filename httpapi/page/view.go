@@ -27,7 +27,7 @@ type View struct {
 // Summary holds the totals of the network.
 type Summary struct {
 	Up             int    `json:"up"`
-	Nodes          int    `json:"nodes"` // without those that cannot be queried
+	Nodes          int    `json:"nodes"` // without the nodes that cannot be queried
 	Leader         string `json:"leader"`
 	NoLeader       bool   `json:"no_leader"`
 	Sites          int    `json:"sites"`

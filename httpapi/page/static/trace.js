@@ -32,7 +32,7 @@ const stepTexts = {
   },
   processed: (s) => `was processed at ${recipient(s)}`,
   failed: (s) => `failed at ${recipient(s)}`,
-  discarded: (s) => `was discarded at ${recipient(s)} ${s.superseded ? 'for a newer version or a resend' : 'by an operator'}`,
+  discarded: (s) => `was discarded at ${recipient(s)}${s.superseded ? ' for a newer version or a resend' : ''}`,
   'not-taken': (s) => (s.copied ? `is in ${s.spool} and is not queued` : `is in outbox ${s.spool} and has not been picked up`),
   unread: (s) => `is in the inbox of ${recipient(s)} and has not been consumed yet`,
   tried: (s) => `was taken from the inbox of ${recipient(s)} by bucket-relay each`,

@@ -284,7 +284,7 @@ func heldFile(at *jobsAt, name string, age time.Duration) HeldFile {
 		Collector: at.name(),
 		Age:       age,
 		Remedy: message.Format("%s finds the result, and %s shows whether a later stage lacks a worker; "+
-			"if the result has arrived, start the worker's `each`, which must confirm that",
+			"if the result has arrived, start the worker (`work` or `each`), which must confirm that",
 			message.Run("trace", message.Word(name)), message.RunOnMember("jobs").With("--all")),
 	}
 }

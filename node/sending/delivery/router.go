@@ -178,7 +178,7 @@ func reasonUnknownCluster(c fsm.ClusterName) intake.Reason {
 		Code:    intake.CodeUnknownCluster,
 		Cluster: string(c),
 		Text:    "cluster " + string(c) + " is unknown",
-		Remedy:  "correct the cluster's name in the rules and reload, or add an inbox for that cluster",
+		Remedy:  "correct the cluster's name in the rules and reload, or add an inbox or a stage for that cluster",
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -108,7 +109,8 @@ func (o *Overview) askSite(ctx context.Context, node *chain.Node, timeout time.D
 	}
 	asked := askForJobs(ctx, network.Other{Name: node.Name, NodeID: node.Site.NodeID, Client: client}, timeout)
 	if asked.Gap != "" {
-		node.Gap = asked.Gap + ", and counts as of its last report"
+		cause, _, _ := strings.Cut(asked.Gap, ";") // its remedy is for other commands
+		node.Gap = cause + ", and counts as of its last report"
 		return
 	}
 	node.Spools = asked.Spools

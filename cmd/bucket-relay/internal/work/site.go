@@ -37,7 +37,7 @@ func prepareDir(cfg Config, servers []string) (*dir, config.Config, error) {
 		}
 		errs = append(errs, fmt.Errorf("cannot work in %s: %w", parent, err))
 	}
-	return nil, config.Config{}, fmt.Errorf("%w\nGive --dir a writable directory on a local file system with extended attributes and hard links, such as ext4, XFS or Btrfs", errors.Join(errs...))
+	return nil, config.Config{}, fmt.Errorf("%w\nGive --dir a directory that the worker's user can write, on a local file system with extended attributes and hard links, such as ext4, XFS or Btrfs", errors.Join(errs...))
 }
 
 func prepareDirIn(parent, tokenID string, cfg Config, servers []string) (*dir, config.Config, error) {

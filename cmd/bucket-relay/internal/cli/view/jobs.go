@@ -56,7 +56,7 @@ func UnknownJobs(u httpapi.UnknownJobs) string {
 func JobCounts(list httpapi.JobList) string {
 	text := fmt.Sprintf("%d running", len(list.Running))
 	if list.Sending > 0 {
-		text += fmt.Sprintf(", %d sending results", list.Sending)
+		text += fmt.Sprintf(", %d with results in transit", list.Sending)
 	}
 	unknown := 0
 	for _, u := range list.Unknown {

@@ -34,7 +34,7 @@ var stageFlagNames = []string{"from", "to", "user"}
 func (s *stageFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&s.from, "from", "", "on a member, take the jobs of this `cluster`, without an invitation")
-	f.StringVar(&s.to, "to", "", "send the results to this `cluster`; a last stage needs none")
+	f.StringVar(&s.to, "to", "", "send the results to this `cluster`: the next stage, or an inbox from add --collect; omit it if the command has no results")
 	f.StringVar(&s.user, "user", "", "without --start, root runs the stage as this `user` (default: the user of sudo, or else nobody)")
 	cli.GroupFlags(cmd, "Flags for a stage", stageFlagNames...)
 	cli.CompleteFlag(cmd, "from", cli.CompleteFromNode(lookup.CompleteClusters))

@@ -25,9 +25,10 @@ configuration and no open port. Any number of workers can use one invitation fro
 'bucket-relay invite NAME --work CLUSTER', as a file or in $` + invitationVariable + `.
 On a member, --from replaces the invitation, and makes a stage of a pipeline.
 
-{} is the path of the job's file. The files that the command writes at {result}
-go to --to, or to the invitation's --send. A command that prints its result needs
---stdout. Each attempt runs in an empty directory, so use absolute paths.
+{} is the path of the job's file. Without {}, the file is the standard input.
+The files that the command writes at {result} go to --to, or to the invitation's
+--send. A command that prints its result needs --stdout. Each attempt runs in an
+empty directory, so use absolute paths.
 'bucket-relay each --help' has the command's variables and exit codes.
 
 The sender keeps each file until its results have arrived, so you may kill a

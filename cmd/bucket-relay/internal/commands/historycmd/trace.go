@@ -347,10 +347,8 @@ func describeOutcomeStep(s httpapi.Step, collector string) string {
 		return "was processed at " + collector
 	case s.Step == httpapi.StepFailed:
 		return "failed at " + collector + because(s.Reason)
-	case s.Step == httpapi.StepDiscarded && s.Superseded:
+	case s.Step == httpapi.StepDiscarded: // also when a sender has taken over the failure
 		return "was discarded at " + collector + because(s.Reason)
-	case s.Step == httpapi.StepDiscarded:
-		return "was discarded at " + collector + " by an operator"
 	case s.Outcome == httpapi.OutcomeFailed:
 		return "is a dead letter at " + collector + because(s.Reason) + "; outbox " + s.Spool + " retains it"
 	case s.Outcome == httpapi.OutcomeProcessed || s.Outcome == httpapi.OutcomeDiscarded:

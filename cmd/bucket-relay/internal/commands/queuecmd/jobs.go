@@ -18,7 +18,8 @@ func NewJobs() *cobra.Command {
 		Use:   "jobs",
 		Short: "Show the running jobs, or with --all the stages of all pipelines",
 		Long: `List this node's running jobs, oldest first. With --all, a member lists each
-stage with the jobs of all members and sites.
+stage with the jobs of all members and sites; its figures are a few seconds old.
+A job's results are in transit until every later stage has finished with them.
 
 ATTEMPT includes the attempts at earlier workers. LAST OUTPUT is the last line
 that the command has printed. To or from a site, it may need --send-errors.

@@ -21,6 +21,7 @@ import (
 
 // copyHelp is the part of the help that init and join share.
 const copyHelp = `With --copy, the files stay in place, and the node sends each new or changed file.
+An inbox keeps the files that you delete, and the old names of renamed files.
 The command asks whether to send the existing files.`
 
 // addCopyFlags adds the flags that an invitation cannot carry, because only a machine's operator may publish its files.
