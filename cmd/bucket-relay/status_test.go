@@ -139,7 +139,7 @@ func TestEachRemedyIsPrintedOnce(t *testing.T) {
 
 func TestStatusOfAHubPointsToItsSites(t *testing.T) {
 	newFakeNode(t, map[string][]string{
-		"GET /v1/status":   {`{"ready":true,"status":"ok"}`},
+		"GET /v1/status": {`{"ready":true,"status":"ok"}`},
 		"GET /v1/problems": {`{"problems":[{"severity":"critical","kind":"site","name":"a","reason":"disk full"},` +
 			`{"severity":"critical","kind":"site","name":"orders.n2-1","host":"n2","reason":"no program"}]}`},
 	}).runAt(t, "status").check(t, 0,

@@ -48,7 +48,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 			startTill("shop-3")
 		},
 		"A missing file": func() { startTill("shop-2") },
-		"A theft": func() { hosts["shop-2"].edit("/srv/relay/out/sales/forged.csv", "forged") },
+		"A theft":        func() { hosts["shop-2"].edit("/srv/relay/out/sales/forged.csv", "forged") },
 		"A replacement": func() {
 			hosts["new-device"].awaitOnly("/srv/relay/in/prices", "prices.csv", "apples,0.50\n")
 			hosts["new-device"].awaitDir("/srv/relay/out/stock")
@@ -58,7 +58,7 @@ func TestManualRunsAFleetOfShops(t *testing.T) {
 	}
 	working := []string{"shop-1", "new-device", "shop-3"}
 	before := map[string]func(){
-		"Make the hub redundant":   func() { hosts["shop-3"].kill() },
+		"Make the hub redundant": func() { hosts["shop-3"].kill() },
 		"Lose the first hub": func() {
 			w.destroy(0, hosts["hub"].node)
 			hosts["shop-1"].kill() // its file names only the lost hub
