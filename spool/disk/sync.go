@@ -60,6 +60,37 @@ func (g *SyncGroup) Sync(flush func() error) error {
 	return s.err
 }
 
+// BackgroundSync runs one sync at a time while its owner continues to write the file. It keeps the first error, because the
+// kernel reports lost data to only one sync. The zero value is ready for use. It is not safe for concurrent use.
+type BackgroundSync struct {
+	result chan error // capacity 1; nil unless a sync has begun whose result is not in err yet
+	err    error
+}
+
+// Start waits for the previous sync, and then calls flush in another goroutine. After a failure, it only returns the
+// error. The owner must call Wait before it closes the file.
+func (s *BackgroundSync) Start(flush func() error) error {
+	if err := s.Wait(); err != nil {
+		return err
+	}
+	result := make(chan error, 1)
+	s.result = result
+	go func() { result <- flush() }()
+	return nil
+}
+
+// IsRunning reports whether Wait would block.
+func (s *BackgroundSync) IsRunning() bool { return s.result != nil && len(s.result) == 0 }
+
+// Wait returns the first error, when no sync is running any more.
+func (s *BackgroundSync) Wait() error {
+	if s.result != nil {
+		s.err = <-s.result
+		s.result = nil
+	}
+	return s.err
+}
+
 // SyncRemovals makes it durable that the given paths below root no longer exist, whichever process has removed
 // or renamed them or their parents. It syncs each of their parent directories once, up to root.
 //

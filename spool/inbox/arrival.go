@@ -282,7 +282,7 @@ func (in *Inbox) stageResumed(k itemKey, a spool.Arrival, offset int64) (*stagin
 		n:              p.size,
 		resumed:        true,
 		checked:        p.size,
-		flush:          backgroundSync{size: p.size},
+		flushFrom:      p.size,
 		syncfsFailures: in.syncer.syncfsFailures.Load(),
 	}
 	if err := s.bookSpace(a.Size - p.size); err != nil {

@@ -68,7 +68,9 @@ type staging struct {
 	comparison   comparison   // with the file at the item's path
 
 	step           stagingStep
-	flush          backgroundSync
+	flush          disk.BackgroundSync
+	flushFrom      int64  // n when the last background sync began, or when the upload was resumed
+	isFlushed      bool   // a background sync has begun
 	nameDurable    bool   // the entry in stage/ is durable: S4 is done
 	syncfsFailures uint64 // syncer.syncfsFailures when the upload began; see syncTogether
 
@@ -90,21 +92,6 @@ const (
 	stepSynced                     // S3 is done: all bytes are durable, and the file is closed
 	stepRenamed                    // S6 is done: the file is in the inbox, or it is a result with a receipt
 )
-
-// backgroundSync tracks the syncs that run while a large file is being written. At most one runs at
-// a time.
-type backgroundSync struct {
-	size int64      // the size of the file when the last sync began
-	done chan error // capacity 1; receives the result of that sync; nil once the result was read
-}
-
-// isDue reports whether a file that has grown to size bytes needs the next sync.
-func (b *backgroundSync) isDue(size int64, direct bool) bool {
-	if running := b.done != nil && len(b.done) == 0; running || direct {
-		return size-b.size >= maxFlushBytes
-	}
-	return size-b.size >= flushBytes
-}
 
 // create performs S1: it creates an empty file in stage/.
 func (s *staging) create() error {
@@ -217,19 +204,25 @@ func (s *staging) store(p []byte) (int, error) {
 // syncInBackground starts background syncs of a large file. It blocks if the running sync falls too
 // far behind.
 func (s *staging) syncInBackground() error {
-	if !s.flush.isDue(s.n, s.direct) {
+	interval := int64(flushBytes)
+	if s.flush.IsRunning() || s.direct {
+		interval = maxFlushBytes
+	}
+	if s.n-s.flushFrom < interval {
 		return nil
 	}
 	if err := s.awaitFlush(); err != nil {
 		return err
 	}
-	s.flush = backgroundSync{size: s.n, done: make(chan error, 1)}
-	s.in.index.enterGoroutine()
-	go func(f disk.File, nameDurable bool, done chan<- error) { // waited for by awaitFlush and by Close
+	s.flushFrom = s.n
+	s.isFlushed = true
+	f := s.f
+	nameDurable := s.nameDurable
+	s.in.index.enterGoroutine() // so that Close waits too
+	return s.flush.Start(func() error {
 		defer s.in.index.leave()
-		done <- syncForResume(s.in.dirs.stage, f, nameDurable)
-	}(s.f, s.nameDurable, s.flush.done)
-	return nil
+		return syncForResume(s.in.dirs.stage, f, nameDurable)
+	})
 }
 
 // syncForResume makes the bytes of an incomplete stage file durable, and its entry in stage/ unless nameDurable is set.
@@ -249,12 +242,10 @@ func syncForResume(stage disk.Dir, f disk.File, nameDurable bool) error {
 // awaitFlush waits for the background sync. If the sync failed, the data is lost. The file must not
 // be synced again, because a second sync would report success.
 func (s *staging) awaitFlush() error {
-	if s.flush.done == nil {
-		return s.err
+	err := s.flush.Wait()
+	if s.isFlushed && err == nil {
+		s.nameDurable = true
 	}
-	err := <-s.flush.done
-	s.flush.done = nil
-	s.nameDurable = s.nameDurable || err == nil
 	return s.recordSync(err)
 }
 

@@ -128,13 +128,13 @@ func TestWriterWaitsForASlowSync(t *testing.T) {
 		in := mustInbox(t, dir)
 		s := mustBegin(t, in, spool.Arrival{Key: testID(1), Name: "a", Size: 8 * maxFlushBytes}).(*staging)
 		running := make(chan error, 1)
-		s.flush.done = running // a sync that covers nothing yet
+		want(t, "start", s.flush.Start(func() error { return <-running }), nil) // a sync that covers nothing yet
 		for range 3 {
 			if _, err := s.Write(make([]byte, maxFlushBytes/4)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if s.flush.done != running {
+		if s.flushFrom != 0 {
 			t.Fatal("a second sync started while the first was running")
 		}
 		written := make(chan error, 1)

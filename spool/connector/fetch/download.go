@@ -51,10 +51,10 @@ type download struct {
 	file          disk.File
 	isReplacement bool // file does not have the name of staged yet
 	written       int64
-	spaceFor      int64      // the length up to which the free space has been checked
-	syncing       chan error // the result of the checkpoint in progress, which owns staged; nil without one
-	syncsTo       int64      // the offset of the last checkpoint that has begun
-	diskErr       error      // a write or sync has failed, so the file must not be synced again
+	spaceFor      int64               // the length up to which the free space has been checked
+	syncing       disk.BackgroundSync // a running checkpoint owns staged
+	syncsTo       int64               // the offset of the last checkpoint that has begun
+	diskErr       error               // a write or sync has failed, so the file must not be synced again
 }
 
 func (d *download) isLarge() bool { return d.Size >= d.cfg.largeBytes() }
@@ -200,9 +200,7 @@ func (d *download) read(ctx context.Context, release func()) {
 	}
 	err := d.cfg.Source.Read(ctx, d.Version, have, d)
 	release()
-	if d.syncing != nil {
-		d.endCheckpoint(<-d.syncing)
-	}
+	d.diskErr = cmp.Or(d.diskErr, d.syncing.Wait())
 	disk.Crash(disk.PointFetchRead)
 	if d.diskErr == nil && (err == nil || errors.Is(err, remote.ErrDoubtful)) {
 		d.diskErr = d.finish()
@@ -335,10 +333,9 @@ func (d *download) Write(p []byte) (n int, err error) {
 			return 0, err
 		}
 	}
-	select {
-	case err := <-d.syncing:
-		d.endCheckpoint(err)
-	default:
+	isSyncing := d.syncing.IsRunning()
+	if !isSyncing {
+		d.diskErr = cmp.Or(d.diskErr, d.syncing.Wait())
 	}
 	if d.diskErr == nil {
 		d.diskErr = d.replace()
@@ -350,11 +347,9 @@ func (d *download) Write(p []byte) (n int, err error) {
 	if d.diskErr != nil {
 		return n, d.diskErr
 	}
-	if d.syncing == nil && d.written-d.syncsTo >= d.cfg.checkpointBytes {
-		result := make(chan error, 1)
-		d.syncing = result
+	if !isSyncing && d.written-d.syncsTo >= d.cfg.checkpointBytes {
 		d.syncsTo = d.written
-		go func() { result <- d.checkpoint(d.syncsTo) }() // read waits for it
+		d.diskErr = d.syncing.Start(func() error { return d.checkpoint(d.syncsTo) })
 	}
 	d.cfg.task.Advance()
 	d.hasReceived.Store(true)
@@ -362,11 +357,6 @@ func (d *download) Write(p []byte) (n int, err error) {
 		d.cfg.Progress(d.Version, d.written)
 	}
 	return n, nil
-}
-
-func (d *download) endCheckpoint(err error) {
-	d.syncing = nil
-	d.diskErr = cmp.Or(d.diskErr, err)
 }
 
 // checkpoint syncs the file, and then puts the number of durable bytes into its name.
