@@ -3,7 +3,6 @@ package copydir
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"maps"
 	"slices"
 	"time"
@@ -174,12 +173,11 @@ func (u *unsettledFiles) readInto(ctx context.Context, v remote.Version, w *stag
 	if file.capture == nil {
 		return u.readTwice(ctx, v, w)
 	}
-	w.digest = sha256.New()
 	w.modified = file.capture.modified
 	w.changed = file.capture.changed
 	w.tag = file.capture.tag
 	_, err := w.Write(file.capture.memory.Bytes())
-	return w.content(), err
+	return w.hasher.finish(), err
 }
 
 // readTwice returns the content that the file had between two reads, when it was closed.

@@ -218,7 +218,7 @@ func TestBusyFileIsNotTornByAChangeThatKeepsItsStamp(t *testing.T) {
 			}
 			return nil
 		}))
-		got := r.produce(intake.Interval(bufferSize)+10*time.Second, busyPeriod, func(n int) { r.write(version(n)) })
+		got := r.produce(20*time.Second, busyPeriod, func(n int) { r.write(version(n)) })
 		if len(got) != 1 || strings.Trim(got[0][2:], got[0][2:3]) != "" {
 			r.t.Errorf("want one whole version, got %.10q", got)
 		}

@@ -19,7 +19,7 @@ import (
 
 const (
 	pageSize   = 1000
-	bufferSize = 512 << 10 // a smaller read costs more in goroutines than stagedWriter.writeLarge gains
+	bufferSize = 128 << 10
 	// minCloneSize is the size from which a reflink is cheaper than a write.
 	minCloneSize = 64 << 10
 )

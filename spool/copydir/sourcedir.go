@@ -3,7 +3,6 @@ package copydir
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"io/fs"
 	"maps"
@@ -333,9 +332,8 @@ func (d *sourceDir) createdAt(f *intake.File) time.Time {
 
 // readInto reads one version of a file, and returns its digests.
 func (d *sourceDir) readInto(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
-	w.digest = sha256.New()
 	err := d.Read(ctx, v, nil, w)
-	return w.content(), cmp.Or(ctx.Err(), err)
+	return w.hasher.finish(), cmp.Or(ctx.Err(), err)
 }
 
 // firstName chooses an example that does not depend on the order of a listing. example may be "".

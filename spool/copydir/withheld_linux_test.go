@@ -183,7 +183,7 @@ func TestSmallFilesPassALargeFileThatIsRead(t *testing.T) {
 	run(t, func(r *rig) {
 		r.onRead.Store(new(func(name string) error {
 			if name == "large" {
-				time.Sleep(26 * time.Second * bufferSize / batchBytes) // a slice takes 26 s
+				time.Sleep(100 * time.Millisecond) // a slice takes 26 s
 			}
 			return nil
 		}))

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"hash"
 	"io/fs"
-	"sync"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
@@ -29,26 +27,18 @@ type content struct {
 
 // stagedWriter receives the content of a file from Source.Read.
 type stagedWriter struct {
-	file       disk.File     // nil if only the digest is needed
-	memory     *bytes.Buffer // replaces file for a capture; see unsettledFiles
-	pause      func() bool   // nil for a small file; see largeRead
-	prefixSize int64
-	isReread   bool // the record has the digest already
+	file     disk.File     // nil if only the digest is needed
+	memory   *bytes.Buffer // replaces file for a capture; see unsettledFiles
+	pause    func() bool   // nil for a small file; see largeRead
+	isReread bool          // the record has the digest already
 
-	digest   hash.Hash
-	prefix   ledger.Sum
+	hasher   contentHasher
 	written  int64
 	modified time.Time
 	changed  time.Time
 	tag      string // has the hops of a file that an inbox has published
 	isClone  bool
-	early    earlySync
-}
-
-// content describes the bytes that have been written.
-func (w *stagedWriter) content() content {
-	sum := spool.Digest(w.digest.Sum(nil))
-	return content{sha256: sum, digest: ledger.Sum(sum[:]), prefix: w.prefix}
+	early    disk.BackgroundSync
 }
 
 // begin is called with the open original before its content is written.
@@ -60,7 +50,12 @@ func (w *stagedWriter) begin(original disk.File) {
 	if w.isClone && w.isReread { // the clone has the blocks of the disk, so the digest must not come from the cache
 		disk.Evict(original)
 	}
+	if w.writesLargeFile() {
+		_ = w.file.Reserve(st.Size) // it makes the writes and syncs cheaper; they report any error
+	}
 }
+
+func (w *stagedWriter) writesLargeFile() bool { return w.file != nil && !w.isClone && w.pause != nil }
 
 // end is called with the open original after the last check for writers. On SMB, reading the tag breaks the lease that
 // this check needs.
@@ -76,41 +71,31 @@ func (w *stagedWriter) Write(p []byte) (int, error) {
 			return 0, errAbandoned
 		}
 	}
-	offset := w.written
 	w.written += int64(len(p))
-	writesFile := w.file != nil && !w.isClone
-	if writesFile && w.pause != nil {
-		return w.writeLarge(p, offset)
+	if w.pause == nil {
+		w.hasher.add(p)
+	} else {
+		w.hasher.addInBackground(p)
 	}
-	w.hash(p, offset)
+	if err := w.syncEarly(len(p)); err != nil {
+		return 0, err
+	}
 	switch {
 	case w.memory != nil:
 		return w.memory.Write(p)
-	case writesFile:
+	case w.file != nil && !w.isClone:
 		return w.file.Write(p)
 	}
 	return len(p), nil
 }
 
-// writeLarge lets the hash, the write and the disk work at the same time.
-func (w *stagedWriter) writeLarge(p []byte, offset int64) (int, error) {
-	var hashing sync.WaitGroup
-	defer hashing.Wait()
-	hashing.Go(func() { w.hash(p, offset) })
-	if w.written%earlySyncBytes < int64(len(p)) {
-		w.early.start(w.file)
+// syncEarly begins a sync of a large copy if the last n bytes have completed an interval.
+func (w *stagedWriter) syncEarly(n int) error {
+	isDue := w.writesLargeFile() && w.written%earlySyncBytes < int64(n)
+	if !isDue || w.early.IsRunning() {
+		return nil
 	}
-	return w.file.Write(p)
-}
-
-// hash adds the bytes at an offset to the digest.
-func (w *stagedWriter) hash(p []byte, offset int64) {
-	if n := w.prefixSize - offset; n > 0 && n <= int64(len(p)) {
-		w.digest.Write(p[:n])
-		w.prefix = ledger.Sum(w.digest.Sum(nil))
-		p = p[n:]
-	}
-	w.digest.Write(p)
+	return w.early.Start(w.file.Sync)
 }
 
 // recordedVersion returns what Source.Read needs to read the recorded version.
@@ -152,7 +137,8 @@ func (c *copyWriter) write(ctx context.Context, e ledger.Entry, r ledger.Record,
 	if !fits(to.free, r.Size) {
 		return read, errNoSpace
 	}
-	w := &stagedWriter{pause: to.pause, prefixSize: c.history[r.Key].previousSize, isReread: r.IsRead}
+	w := &stagedWriter{pause: to.pause, isReread: r.IsRead}
+	w.hasher.prefixSize = c.history[r.Key].previousSize
 	w.modified = time.UnixMilli(e.At) // for a directory
 	w.file, err = to.dir.Create(to.name, disk.CopyMode(stagedMode(e)))
 	if err != nil {
@@ -165,7 +151,7 @@ func (c *copyWriter) write(ctx context.Context, e ledger.Entry, r ledger.Record,
 		}
 	}
 	read, err = c.unsettled.readInto(ctx, recordedVersion(e, r), w)
-	if err = cmp.Or(w.early.wait(), err); err != nil {
+	if err = cmp.Or(w.early.Wait(), err); err != nil {
 		return read, err
 	}
 	read.changed = w.changed
@@ -182,32 +168,4 @@ func (c *copyWriter) write(ctx context.Context, e ledger.Entry, r ledger.Record,
 		return read, err
 	}
 	return read, w.file.Sync()
-}
-
-// earlySync syncs a file in the background while it is written. The zero value is ready.
-type earlySync struct {
-	running chan error // nil unless a sync has begun whose result is not in err yet
-	err     error      // the first failure, which a later sync would not report again
-}
-
-// start begins a sync, unless the previous one is still running.
-func (s *earlySync) start(f disk.File) {
-	if s.running != nil && len(s.running) == 0 {
-		return
-	}
-	if s.wait() != nil {
-		return
-	}
-	result := make(chan error, 1)
-	s.running = result
-	go func() { result <- f.Sync() }() // wait receives it
-}
-
-// wait returns the first failure, when no sync is running any more.
-func (s *earlySync) wait() error {
-	if s.running != nil {
-		s.err = <-s.running
-		s.running = nil
-	}
-	return s.err
 }
