@@ -8,11 +8,12 @@ import (
 	"sync"
 )
 
-// By default, Go lets the heap grow to twice its live size between two collections. The heap of a member with
-// many sites consists mostly of connections, so half of its memory would be garbage.
+// By default, Go lets the heap grow to twice its live size between two collections, so half of a busy node's heap would
+// be garbage.
 const (
 	heapHeadroom = 96 << 20 // bytes of garbage that a larger heap may gather
 	minGCPercent = 35       // bounds the CPU time of the garbage collector
+	maxGCPercent = 60       // applies to a small heap
 )
 
 // LimitGrowth adjusts the garbage collector to the live heap after every collection, until the process
@@ -37,5 +38,5 @@ func adjustGC(current int) {
 
 // gcPercent returns by how many percent a heap with the given live bytes may grow.
 func gcPercent(live uint64) int {
-	return int(max(minGCPercent, 100*heapHeadroom/max(live, heapHeadroom)))
+	return int(min(maxGCPercent, max(minGCPercent, 100*heapHeadroom/max(live, 1))))
 }
