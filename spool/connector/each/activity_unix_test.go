@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/connector/remote"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
 )
 
 func (w *fixture) awaitCounts(what string, holds func(Counts) bool) {
@@ -66,6 +68,8 @@ type scriptedDestination struct {
 	deliver func(*remote.File) error
 }
 
+func (scriptedDestination) Check(context.Context) error { return nil }
+
 func (d scriptedDestination) Deliver(_ context.Context, f *remote.File) (string, error) {
 	return f.Name, d.deliver(f)
 }
@@ -86,6 +90,7 @@ func TestUploadAgesOnlyWithoutProgress(t *testing.T) {
 			}
 		}
 		r := &runner{store: s, failed: newFailedFiles(), status: &status{}}
+		r.finder = intake.New(intake.Config{}.Defaults(), s.root, slog.New(slog.DiscardHandler))
 		r.cfg.To = scriptedDestination{deliver: func(f *remote.File) error {
 			for offset := range f.Size {
 				if _, err := f.Content.ReadAt(make([]byte, 1), offset); err != nil {

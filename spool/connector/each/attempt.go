@@ -130,9 +130,7 @@ func (r *runner) attempt(in *input) Result {
 		var fingerprint string
 		v, end, fingerprint = r.send(in, &res)
 		defer func() { r.finishSending(fingerprint, settled, res.Outcome, end.cause) }()
-		// The next upload need not wait for the removal of this input. With --parallel 1 it does, so that
-		// the results stay in order.
-		if v == verdictDone && r.cfg.Parallel > 1 {
+		if v == verdictDone { // the next upload need not wait for the removal of this input
 			res.isSettling = true
 			r.settling.Add(1)
 			r.finder.Signal()

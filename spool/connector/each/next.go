@@ -51,9 +51,32 @@ func (r *runner) startAttempts() {
 		}
 		r.tally.begin(in)
 		r.claimJob(in)
-		r.running++
-		go func() { r.results <- r.attemptJob(in) }() // drain waits for it
+		r.startAttempt(in)
 	}
+}
+
+// maxResultDelay is how long a result waits for the result before it. That attempt may wait for a file in use.
+const maxResultDelay = time.Second
+
+// startAttempt runs an attempt in a goroutine, for which drain waits. With --parallel 1, the results stay in order although
+// the previous attempt may still be removing its input.
+func (r *runner) startAttempt(in *input) {
+	previous := r.lastReported
+	followsRemoval := r.cfg.Parallel == 1 && r.settling.Load() > 0
+	reported := make(chan struct{})
+	r.lastReported = reported
+	r.running++
+	go func() {
+		defer close(reported)
+		res := r.attemptJob(in)
+		if followsRemoval {
+			select {
+			case <-previous:
+			case <-time.After(maxResultDelay):
+			}
+		}
+		r.results <- res
+	}()
 }
 
 // maxRunning returns how many attempts may exist now. An attempt that only removes an uploaded input, or that waits for

@@ -55,6 +55,7 @@ type runner struct {
 	running      int
 	settling     atomic.Int64    // the running attempts whose upload has succeeded
 	waitingInUse atomic.Int64    // the running attempts that wait for a file in use
+	lastReported chan struct{}   // closed when the attempt that began last has passed on its result
 	lastWasRetry bool            // the last file was a retry
 	reported     map[string]bool // the topics of reportOnce
 	check        checkState      // of cfg.To
