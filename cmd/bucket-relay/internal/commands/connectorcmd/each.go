@@ -26,7 +26,8 @@ import (
 )
 
 const eachHelp = `Run a command for each file that arrives in an inbox, or upload each file with
---to, until a signal stops it. No running node is required.
+--to, until a signal stops it. No running node is required. By default, senders
+keep each file until it is finished, even while 'each' is down. --stop ends that.
 
 {} is the file's path. Without {}, the file is the command's standard input. No
 shell runs the command. It runs in an empty directory that is deleted afterwards,

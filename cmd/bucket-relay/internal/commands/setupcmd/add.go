@@ -26,8 +26,9 @@ keeps whatever the flags do not name, and prints any command that the other end
 needs. Without flags, it opens the directories that you have configured by hand.
 
 An outbox MOVES its files. If it already has some, the command asks first. With
---copy, the files stay in place. CLUSTER alone means its present directory. With
-another directory, --send adds a second outbox, and --collect moves the inbox.
+--copy, the files stay in place, and an inbox keeps the files that you delete or
+rename. CLUSTER alone means its present directory. With another directory, --send
+adds a second outbox, and --collect moves the inbox.
 
 ` + optionsHelp() + `
 
