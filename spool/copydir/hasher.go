@@ -48,7 +48,8 @@ func (h *contentHasher) addInBackground(p []byte) {
 		return
 	}
 	h.running.Wait()
-	h.chunk, h.filling = h.filling, h.chunk[:0]
+	h.chunk, h.filling = h.filling, h.chunk
+	h.filling = h.filling[:0]
 	h.running.Go(func() { h.add(h.chunk) })
 }
 
