@@ -125,6 +125,23 @@ func TestInvitationForWorkersMustNameTwoPresentMembers(t *testing.T) {
 	})
 }
 
+// A follower learns of a commit after the leader has responded.
+func TestEveryMemberShowsThePoolThatItHasJustInvited(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		w := newWorld(t, "n1", "n2", "n3")
+		for _, m := range w.members {
+			c := m.adminClient()
+			pool := "pool-" + m.name
+			_, err := c.InviteSite(t.Context(), httpapi.InvitationRequest{Name: "farm-" + m.name, Work: pool})
+			w.must(err)
+			if got, err := c.Cluster(t.Context(), pool); err != nil || !got.InvitesWorkers {
+				t.Errorf("%s shows %+v, %v", m.name, got, err)
+			}
+		}
+	})
+}
+
 func TestAdminAPIChecksAnInvitationForWorkers(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {

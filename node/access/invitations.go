@@ -34,6 +34,7 @@ type Inviter interface {
 	Sites() []httpapi.Site
 	Members() (httpapi.Members, error)
 	PutCluster(ctx context.Context, name string, spec httpapi.ClusterSpec) error
+	CatchUp(r *admin.Request)
 }
 
 // Invitations creates invitations for new sites and for workers, for callers that cannot run `bucket-relay invite`.
@@ -70,6 +71,7 @@ func (in Invitations) Handlers() admin.Handlers {
 			return err
 		}
 		if !req.DryRun {
+			in.Network.CatchUp(r)
 			r.ChangeLog().Info("site invited", "site", req.Name, "token", made.TokenID,
 				"send", req.Send, "collect", req.Collect, "work", req.Work, "by", peerOf(r.Context()).caller)
 		}

@@ -32,6 +32,7 @@ func (in Invitations) serveStage(w http.ResponseWriter, r *admin.Request) error 
 	}
 	made.Expires = time.Time{}
 	if !stage.DryRun {
+		in.Network.CatchUp(r)
 		r.ChangeLog().Info("stage admitted", "from", stage.From, "to", stage.To, "token", made.TokenID, "by", peerOf(r.Context()).caller)
 	}
 	return admin.WriteJSON(w, made)

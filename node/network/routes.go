@@ -273,12 +273,19 @@ func drainAction(undo bool) string {
 // catchUpLimit is how long the response to a change waits for this node's table.
 const catchUpLimit = time.Second
 
-// respondChanged is [admin.Changed] for a change of the table. A follower learns of the commit later than the leader, so
-// it first waits for its own table. The caller's next request to this node then sees the change.
-func (s *tableStore) respondChanged(w http.ResponseWriter, r *admin.Request, action, name string) error {
+// CatchUp waits briefly until this node's table has the changes of a request, because a follower learns of a commit later
+// than the leader. The caller's next request to this node then sees them.
+func (n *Network) CatchUp(r *admin.Request) { n.tables.catchUp(r) }
+
+func (s *tableStore) catchUp(r *admin.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), catchUpLimit)
 	defer cancel()
 	s.await(ctx, func(t fsm.Table) bool { return t.Index >= r.ChangedIndex() }) // the change is committed in any case
+}
+
+// respondChanged is [admin.Changed] for a change of the table.
+func (s *tableStore) respondChanged(w http.ResponseWriter, r *admin.Request, action, name string) error {
+	s.catchUp(r)
 	return admin.Changed(w, r, action, name)
 }
 
