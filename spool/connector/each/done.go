@@ -30,6 +30,8 @@ const (
 // doneWriter appends to the log. Parallel attempts share a write and a sync. It is safe for concurrent use.
 type doneWriter struct {
 	log outputLog // its mu is taken first
+	// hasLostData is set when a sync has failed, so that a further sync of the file would prove nothing. The log's mu guards it.
+	hasLostData bool
 
 	mu   sync.Mutex
 	next *doneBatch // nil if no line waits
@@ -74,6 +76,9 @@ func (w *doneWriter) dequeue(batch *doneBatch) bool {
 }
 
 func (w *doneWriter) writeLocked(journal disk.Dir, lines []byte, mustSync bool) error {
+	if err := w.repairLocked(journal); err != nil {
+		return err
+	}
 	opensFile := w.log.file == nil || w.log.size >= maxDoneLogBytes
 	if opensFile {
 		lines = append(lineForRotation(journal), lines...)
@@ -82,6 +87,7 @@ func (w *doneWriter) writeLocked(journal disk.Dir, lines []byte, mustSync bool) 
 		return err
 	}
 	if err := w.log.file.Sync(); err != nil {
+		w.hasLostData = true
 		return errors.Join(err, w.log.closeLocked())
 	}
 	if !opensFile {
@@ -90,6 +96,22 @@ func (w *doneWriter) writeLocked(journal disk.Dir, lines []byte, mustSync bool) 
 	if err := journal.Sync(); err != nil {
 		return errors.Join(err, w.log.closeLocked()) // so that the next call syncs the name again
 	}
+	return nil
+}
+
+// repairLocked replaces a log whose sync has failed with a copy of it.
+func (w *doneWriter) repairLocked(journal disk.Dir) error {
+	if !w.hasLostData {
+		return nil
+	}
+	text, err := readFrom(journal, doneLogFile, 0)
+	if err != nil {
+		return err
+	}
+	if err := disk.ReplaceFile(journal, doneLogFile, text, 0o644); err != nil {
+		return err
+	}
+	w.hasLostData = false
 	return nil
 }
 
@@ -125,7 +147,10 @@ func (s *store) beginDoneLog() error {
 	if !s.isNew { // an older runner or another consumer has finished files without a record
 		line = lineUntil("", time.Now())
 	}
-	return s.doneLog.add(s.each, line, s.cache == nil)
+	if err := s.doneLog.add(s.each, line, s.cache == nil); err != nil {
+		return errors.Join(err, disk.RemoveIfExists(s.each, doneLogFile)) // the next start must not sync this file again
+	}
+	return nil
 }
 
 // isRecordingDone reports whether a journal is served by a runner that keeps the log.

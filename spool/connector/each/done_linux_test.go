@@ -1,16 +1,20 @@
 package each
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/connector"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/disk/disktest"
 )
 
 // doneBench is the log done with its writer and its reader.
@@ -141,4 +145,45 @@ func TestRecordOfASuccessIsDurable(t *testing.T) {
 	if syncs != 1 {
 		t.Errorf("the log was synced %d times", syncs)
 	}
+}
+
+// The simulated disk fails the test if a file is synced again after a failed sync.
+func TestDoneLogIsReplacedAfterAFailedSync(t *testing.T) {
+	path, sim := disktest.MemDir(t), disktest.New(t)
+	journal, err := sim.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var w doneWriter
+	firstErr := w.add(journal, "first", true)
+	failOps(sim, "sync", syscall.EIO)
+	if err := w.add(journal, "second", true); !errors.Is(err, syscall.EIO) {
+		t.Errorf("the failed sync returned %v", err)
+	}
+	sim.FailWhen(nil)
+	if err := errors.Join(firstErr, w.add(journal, "third", true), w.log.closeLocked(), journal.Close()); err != nil {
+		t.Fatal(err)
+	}
+	cutPower(sim, path)
+	text, err := os.ReadFile(filepath.Join(path, doneLogFile))
+	if got := strings.Fields(string(text)); err != nil || !slices.Equal(got, []string{"first", "second", "third"}) {
+		t.Errorf("after a power cut, the log has %q, %v", text, err)
+	}
+}
+
+// Only the removal of inputs may free space, so the success stands. The sender then delivers the file again.
+func TestFileWithoutSpaceForItsRecordIsNotDone(t *testing.T) {
+	sim := disktest.New(t)
+	s, err := openStore(disktest.MemDir(t), sim.Open)
+	mustSucceed(t, err)
+	t.Cleanup(func() { mustSucceed(t, s.close()) })
+	b := &doneBench{t: t, store: s}
+	b.begin()
+	lost, next := absent("lost", 0), absent("next", 0)
+	failOps(sim, "write", syscall.ENOSPC)
+	mustSucceed(t, s.recordDone(lost.ID))
+	sim.FailWhen(nil)
+	mustSucceed(t, s.recordDone(next.ID))
+	b.want("the file without a record", lost, false, false)
+	b.want("the next file", next, false, true)
 }

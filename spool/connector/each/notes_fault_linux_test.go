@@ -20,7 +20,8 @@ import (
 func queryAtEveryStep(d *disktest.Disk, n int, fault error, check func(when string)) {
 	d.FailWhen(func(op disktest.Op) error {
 		check(op.String())
-		if op.N == n {
+		repeatsFile := op.Name == doneLogFile && disk.IsFull(fault) // see TestFileWithoutSpaceForItsRecordIsNotDone
+		if op.N == n && !repeatsFile {
 			return fault
 		}
 		return nil
