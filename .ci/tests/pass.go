@@ -158,6 +158,8 @@ func (r *runner) plan(p pass) (plan, error) {
 	})
 	if p == fullPass {
 		selected.workers = packagesAtOnce() - 1
+		// On two processors, the longest packages share them for more than 20 minutes. Only a hang may reach the limit.
+		selected.flags = append(selected.flags, "-timeout", "60m")
 	}
 	return selected, nil
 }

@@ -29,11 +29,12 @@ func TestChaosDestroysMachines(t *testing.T) {
 	c.check()
 }
 
-// Without the setting, the same fault loses exactly the files that were only on the destroyed machine.
+// If the inboxes acknowledge files when they publish them, the same fault loses exactly the files that were only on the
+// destroyed machine.
 func TestChaosFindsTheLossWithoutAcknowledgements(t *testing.T) {
 	tier.Full(t)
 	t.Parallel()
-	c := startChainChaos(t)
+	c := startChainChaos(t, "acknowledge: published")
 	depot := c.machines[2]
 	exposed := c.fill(depot)
 	c.replace(depot, func() {})

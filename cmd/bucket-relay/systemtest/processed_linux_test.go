@@ -28,14 +28,15 @@ const (
 	modeKey = `{"mode":"key","key":"^([0-9]+)","failover_after":"100ms"}`
 )
 
-// startFanOut starts three members. The origin sends to a cluster with a collector on each of the others.
+// startFanOut starts three members. The origin sends to a cluster with a collector on each of the others. They are no
+// workers, because a stopped worker would get no files to leave unread.
 func startFanOut(t *testing.T, settings string) (c *chain, origin, a, b *machine) {
 	t.Helper()
 	c = newChain(t)
 	c.shared = settings != modeAll
 	origin = c.add(c.member("origin", c.outbox("out", "c")), nil)
-	a = c.add(c.member("a", c.netInbox("in-a", "c", acknowledgeProcessed)), origin)
-	b = c.add(c.member("b", c.netInbox("in-b", "c", acknowledgeProcessed)), origin)
+	a = c.add(c.member("a", c.netInbox("in-a", "c", acknowledgeProcessed, "worker: false")), origin)
+	b = c.add(c.member("b", c.netInbox("in-b", "c", acknowledgeProcessed, "worker: false")), origin)
 	bootstrapTogether(c.nodes...)
 	c.start()
 	origin.mustRequest(http.MethodPut, "/v1/clusters/c", settings)
@@ -58,6 +59,9 @@ func (m *machine) leaveUnread() (unread []int) {
 	m.w.t.Helper()
 	m.stopConsumer()
 	for len(unread) < 5 { // in modes one and key, other collectors get some of the files
+		if m.chain.made > 1000 {
+			m.w.t.Fatalf("%s has only %d of %d files", m.name, len(unread), m.chain.made)
+		}
 		files := m.chain.produce(10)
 		nodetest.Within(m.w.t, waitLimit, m.sender.name+" to get receipts", func() (bool, string) {
 			missing := m.sender.withoutReceipt(files)

@@ -94,14 +94,13 @@ func TestSitesExchangeFilesThroughDifferentGateways(t *testing.T) {
 	}
 	out.awaitEmpty(waitLimit)
 
-	// The page makes these requests. Only site b allows changes.
+	// The page makes these requests. Only site b allows a pause. Every managed site allows a resend.
 	_, admin := members[0].newToken("--admin")
 	client := members[0].httpsClient()
 	for _, c := range []struct{ method, path, body, want string }{
 		{"GET", "/v1/queues?node=a", "", `"c@site-b"`},
 		{"POST", "/v1/pause?node=a", `{"kind":"outbox","name":"a"}`, "read-only through its tunnel"},
-		{"POST", "/v1/resend?node=a", `{"since":"2020-01-01T00:00:00Z"}`, "read-only through its tunnel"},
-		{"POST", "/v1/resend?node=b", `{"since":"2020-01-01T00:00:00Z"}`, "archive"},
+		{"POST", "/v1/resend?node=a", `{"since":"2020-01-01T00:00:00Z"}`, "archive"},
 		{"POST", "/v1/pause?node=b", `{"kind":"outbox","name":"b"}`, ""},
 	} {
 		nodetest.Within(t, waitLimit, c.method+" "+c.path, func() (bool, string) {
