@@ -50,12 +50,7 @@ func (w *stagedWriter) begin(original disk.File) {
 	if w.isClone && w.isReread { // the clone has the blocks of the disk, so the digest must not come from the cache
 		disk.Evict(original)
 	}
-	if w.writesLargeFile() {
-		_ = w.file.Reserve(st.Size) // it makes the writes and syncs cheaper; they report any error
-	}
 }
-
-func (w *stagedWriter) writesLargeFile() bool { return w.file != nil && !w.isClone && w.pause != nil }
 
 // end is called with the open original after the last check for writers. On SMB, reading the tag breaks the lease that
 // this check needs.
@@ -91,7 +86,8 @@ func (w *stagedWriter) Write(p []byte) (int, error) {
 
 // syncEarly begins a sync of a large copy if the last n bytes have completed an interval.
 func (w *stagedWriter) syncEarly(n int) error {
-	isDue := w.writesLargeFile() && w.written%earlySyncBytes < int64(n)
+	writesLargeFile := w.file != nil && !w.isClone && w.pause != nil
+	isDue := writesLargeFile && w.written%earlySyncBytes < int64(n)
 	if !isDue || w.early.IsRunning() {
 		return nil
 	}
