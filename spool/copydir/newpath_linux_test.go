@@ -2,10 +2,10 @@ package copydir
 
 import (
 	"errors"
+	"io/fs"
 	"log/slog"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -92,12 +92,14 @@ func TestNewPathStartsWithoutARecordThatItDoesNotNeed(t *testing.T) {
 
 // copyDirectory stops the copier, and continues with a copy of its directory. The real clock may not have ticked, so the
 // files get earlier times, and thus other stamps.
+//
+// It does not run cp. Until its exec, a child process has the open files of all parallel tests, and counts as their writer.
 func (r *rig) copyDirectory() {
 	r.stop()
-	next := disktest.MemDir(r.t)
-	r.must(exec.Command("cp", "-a", r.src+"/.", next).Run())
-	r.src = next
-	r.must(filepath.WalkDir(next, func(path string, e os.DirEntry, err error) error {
+	old := os.DirFS(r.src)
+	r.src = disktest.MemDir(r.t)
+	r.must(os.CopyFS(r.src, old))
+	r.must(fs.WalkDir(old, ".", func(name string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -105,7 +107,7 @@ func (r *rig) copyDirectory() {
 		if err != nil {
 			return err
 		}
-		return os.Chtimes(path, time.Time{}, st.ModTime().Add(-time.Millisecond))
+		return os.Chtimes(r.path(name), time.Time{}, st.ModTime().Add(-time.Millisecond))
 	}))
 }
 
