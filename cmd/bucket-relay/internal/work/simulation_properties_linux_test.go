@@ -240,6 +240,8 @@ func (rec *record) wantRepeatsOnlyAfterOutages() {
 // wantNoMoreThanLimit checks that a worker begins no new job while its limit is full of unsent results. The limit is
 // two jobs for each slot, because no job is shorter than a second. A finished job does not count for up to a second, in
 // which its slot may be filled once more. Jobs that a cleaner removes look like instant jobs, and raise the limit.
+//
+// A worker without contact gets no jobs. It runs those that it has, whose number may have grown with its refill time.
 func (rec *record) wantNoMoreThanLimit(slots int) {
 	for i, r := range rec.runs {
 		unsent := 0
@@ -249,7 +251,8 @@ func (rec *record) wantNoMoreThanLimit(slots int) {
 				unsent++
 			}
 		}
-		if r.attempt == 1 && !r.process.wasCleaned.Load() && unsent >= 2*slots+slots {
+		mayHaveMore := r.process.wasCleaned.Load() || rec.isDisturbed(r, r.began, r.began)
+		if r.attempt == 1 && !mayHaveMore && unsent >= 2*slots+slots {
 			rec.errorf("%s has begun beside %d jobs with unsent results", r, unsent)
 		}
 	}
