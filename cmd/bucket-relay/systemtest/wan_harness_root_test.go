@@ -141,6 +141,11 @@ func (w *wanWorld) drop(out *outbox, files ...wan.File) {
 func (w *wanWorld) await(in *inbox, files ...wan.File) {
 	w.t.Helper()
 	missing := slices.Clone(files)
+	defer func() {
+		if len(missing) > 0 {
+			w.logSpools()
+		}
+	}()
 	nodetest.Within(w.t, waitLimit, "files in inbox "+in.id, func() (bool, string) {
 		for ; len(missing) > 0; missing = missing[1:] {
 			data, err := os.ReadFile(filepath.Join(in.dir, missing[0].Name))
@@ -153,6 +158,14 @@ func (w *wanWorld) await(in *inbox, files ...wan.File) {
 		}
 		return true, ""
 	})
+}
+
+// logSpools shows where a file waits, and why.
+func (w *wanWorld) logSpools() {
+	for _, n := range []*node{w.site, w.centre} {
+		status, body := n.httpGet("/v1/spools")
+		w.t.Logf("the directories of %s: %d %s", n.name, status, body)
+	}
 }
 
 // deliver drops files and waits until they have arrived and the outbox is empty. It returns the
