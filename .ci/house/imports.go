@@ -153,7 +153,8 @@ var allowedImports = map[string][]string{
 	"spool/message":         {},
 	"spool/disk":            {"=spool"},
 	"spool/inbox":           {"=spool", "spool/disk"},
-	"spool/outbox":          {"=spool", "spool/disk", "spool/outbox/versions", "spool/outbox/intake"},
+	"spool/outbox":          {"=spool", "spool/disk", "spool/outbox/versions", "spool/outbox/intake", "spool/outbox/loan"},
+	"spool/outbox/loan":     {"=spool", "spool/disk"},
 	"spool/outbox/intake":   {"=spool", "spool/disk"},
 	"spool/outbox/versions": {"=spool", "spool/disk"},
 	"spool/bucket":          {"=spool", "spool/disk"},
@@ -165,7 +166,10 @@ var allowedImports = map[string][]string{
 		"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/connector", "=spool/connector/remote",
 		"spool/connector/remote/remotetest",
 	},
-	"spool/copydir":   {"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/connector", "=spool/connector/remote"},
+	"spool/copydir": {
+		"=spool", "spool/disk", "=spool/outbox", "spool/outbox/intake", "spool/outbox/loan", "spool/connector",
+		"=spool/connector/remote",
+	},
 	"spool/connector": {"=spool", "spool/disk", "spool/outbox/intake", "=spool/connector/remote"},
 
 	"spool/connector/remote": { // only the conformance suite imports copydir

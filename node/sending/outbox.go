@@ -263,6 +263,7 @@ func (o *opener) startCopying(r *role, copies *copydir.Copies, inputs *copydir.I
 		Verify:      takeover{node: o.node, query: r.links.TakeOver}.verify,
 
 		HasJobs:       r.uploader.HasJobs,
+		MayLend:       r.uploader.MayLend,
 		IsFirstDevice: o.node.IsFirstDevice,
 		FreeSlots:     func(cluster string) int { return r.uploader.FreeSlots(fsm.ClusterName(cluster)) },
 		EachFailedAtWorkers: func(cluster string, visit func(int64)) bool {

@@ -46,6 +46,7 @@ type turn struct {
 	takers      []*ledger.Feed // the feeds that have taken the entry for a target that lacks the version
 	recipients  []string       // the targets of the takers that accept the name; only they get a copy
 	hasVerdict  bool           // a feed has taken the entry without a copy, after an inquiry or because it is blocked
+	isLent      bool           // the only recipient has a loan instead of a copy
 	needsDigest bool           // the feed of the skipped files has taken the entry, and the file must be read
 }
 
@@ -113,6 +114,7 @@ func (b *batch) take(ctx context.Context, e ledger.Entry, feeds []*ledger.Feed) 
 
 	// 4. The file is read at most once, however many feeds have taken it.
 	switch {
+	case t.isLent:
 	case len(t.recipients) > 0:
 		defer b.reads.endFinished(e)
 		return b.staging.add(ctx, t.entry, t.record, t.recipients, b.isFirstCopy(t))
@@ -137,7 +139,7 @@ func (b *batch) offer(ctx context.Context, t *turn, f *ledger.Feed) {
 	v, canTake := b.takeover.verdictOn(f, t.entry, t.record)
 	isBlocked := b.isBlocked(f, t.entry)
 	if canTake && v.needsCopy() && !isBlocked {
-		canTake = b.prepare(ctx, f, t.entry, t.record)
+		canTake = b.prepare(ctx, t, f)
 	}
 	if !canTake {
 		b.waiting[f] = true
@@ -171,7 +173,8 @@ func (b *batch) isBlocked(f *ledger.Feed, e ledger.Entry) bool {
 }
 
 // prepare reports whether a feed can take an entry that it wants. Otherwise it makes the feed wait for space or for a read.
-func (b *batch) prepare(ctx context.Context, f *ledger.Feed, e ledger.Entry, r ledger.Record) bool {
+func (b *batch) prepare(ctx context.Context, t *turn, f *ledger.Feed) bool {
+	e, r := t.entry, t.record
 	isSkipped := f.Lane == ledger.LaneSkipped
 	switch {
 	case isSkipped && !b.needsDigest(e, r), !b.feeds.acceptsName(f.Target, e.Name): // the feed reads nothing
@@ -183,7 +186,22 @@ func (b *batch) prepare(ctx context.Context, f *ledger.Feed, e ledger.Entry, r l
 		f.NextSize = r.Size
 		return false
 	case r.Size > batchBytes:
-		return b.reads.request(ctx, f, e, r)
+		t.isLent = b.isOnlyRecipient(t, f) && b.staging.lend(e, r, f.Target)
+		return t.isLent || b.reads.request(ctx, f, e, r)
+	}
+	return true
+}
+
+// isOnlyRecipient reports whether a feed takes the first copy of a version, no other feed needs that copy, and no read
+// has begun for it.
+func (b *batch) isOnlyRecipient(t *turn, f *ledger.Feed) bool {
+	if !f.Lane.IsPermanent() || len(t.takers) > 0 || b.reads.hasReserved(f, t.entry) {
+		return false
+	}
+	for other := range b.ledger.Feeds() {
+		if other != f && other.Wants(t.entry, t.clusters) {
+			return false
+		}
 	}
 	return true
 }

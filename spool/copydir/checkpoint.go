@@ -187,6 +187,23 @@ func (c *checkpoints) restart() {
 	}
 }
 
+// takeBack is called before a queued version leaves its queue without a receipt. The checkpoints that have passed it must
+// await its file again, or count its loss.
+func (c *checkpoints) takeBack(key ledger.Sum, version uint64, isDeleted bool) {
+	for _, p := range c.open {
+		isAwaited := p.head == 0 || version < p.head || p.changed[key] == version
+		if !isAwaited {
+			continue
+		}
+		if isDeleted {
+			next := p.state
+			next.Lost++
+			p.setState(next)
+		}
+		p.start(p.finder)
+	}
+}
+
 // advance runs before each batch and after the last, so that no later file is queued ahead of a barrier.
 func (c *checkpoints) advance(l *ledger.Ledger) {
 	for _, p := range c.open {

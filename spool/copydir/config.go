@@ -25,6 +25,9 @@ type Config struct {
 	Inputs *Inputs
 	// HasJobs reports whether some target is known to treat its files as jobs. It must not block, and may be nil.
 	HasJobs func() bool
+	// MayLend reports whether a target is likely to take the original of a file at once. It must not block. If it is nil,
+	// every file gets a private copy.
+	MayLend func(target string) bool
 	// IsFormerID reports whether Outbox had an id before [outbox.RenewID], which keeps the queues. It may be nil.
 	IsFormerID func(id string) bool
 	// IsFirstDevice asks the network whether no other machine has run under the node's name. It may be nil.

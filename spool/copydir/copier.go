@@ -265,6 +265,9 @@ func (c *Copier) step(ctx context.Context) (more bool, err error) {
 	if err := c.applyRequests(ctx); err != nil {
 		return false, err
 	}
+	if err := c.pipeline.lender.review(ctx); err != nil {
+		return false, err
+	}
 	more, err = c.findVersions(ctx)
 	if err != nil {
 		return false, err

@@ -23,6 +23,9 @@
 // Two kinds of copy are complete after P2, but are withheld from their queues for a time (withheld.go). One is a marker,
 // which is a file that matches the setting send_last (markers.go). The other is a file that keeps changing (changing.go).
 //
+// For some large files, P2 stages only a loan. The queue then sends the original, and the copy follows only if it is needed
+// (lender.go).
+//
 // A file that an inbox may already have is compared with that inbox before P2 (takeover.go). That includes a refill, which
 // sends all current files to an inbox that replaces files and lacks them.
 //

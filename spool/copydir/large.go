@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // A file of more than batchBytes is read in slices, one in each step, so that other files are noticed and pass it. Each
@@ -30,6 +31,7 @@ type largeRead struct {
 	entry    ledger.Entry
 	feeds    []*ledger.Feed // they had space when the read began
 	file     *intake.File   // replaces entry and feeds in ledger.LaneCompared
+	loan     *loan.Loan     // replaces feeds in ledger.LaneLent
 	copyName string         // "" if only the digest is needed
 
 	unwritten int64 // the space that the copy will still take
@@ -49,6 +51,11 @@ func (l *largeRead) start(read func(pause func() bool) (content, error)) {
 	})
 }
 
+// hasRead reports whether the read is complete, and a batch may take it for an entry.
+func (l *largeRead) hasRead(e ledger.Entry) bool {
+	return l.isDone && l.loan == nil && l.entry.Seq == e.Seq
+}
+
 // largeReads has the running and the finished reads of large files.
 type largeReads struct {
 	ledger *ledger.Ledger
@@ -56,6 +63,8 @@ type largeReads struct {
 	dir    *sourceDir
 	store  *store
 	writer *copyWriter
+	// lentBytes returns the space that is kept free for the loans that are not being filled.
+	lentBytes func() int64
 
 	byLane map[ledger.Lane]*largeRead
 }
@@ -91,6 +100,24 @@ func (s *largeReads) startEntry(ctx context.Context, lane ledger.Lane, e ledger.
 	return l
 }
 
+// startFill begins the copy for a loan, unless another loan is being filled.
+func (s *largeReads) startFill(ctx context.Context, lent *loan.Loan, e ledger.Entry, r ledger.Record) {
+	if s.byLane[ledger.LaneLent] == nil {
+		s.startEntry(ctx, ledger.LaneLent, e, r).loan = lent
+	}
+}
+
+func (s *largeReads) isFilling(lent *loan.Loan) bool {
+	l := s.byLane[ledger.LaneLent]
+	return l != nil && l.loan == lent
+}
+
+func (s *largeReads) endFill(lent *loan.Loan) {
+	if s.isFilling(lent) {
+		s.end(ledger.LaneLent)
+	}
+}
+
 // hasReserved reports whether a large file has been read for a feed. The feed then takes it even if small files have
 // filled the buffer meanwhile.
 func (s *largeReads) hasReserved(f *ledger.Feed, e ledger.Entry) bool {
@@ -102,7 +129,7 @@ func (s *largeReads) hasReserved(f *ledger.Feed, e ledger.Entry) bool {
 func (s *largeReads) finished(e ledger.Entry, hasCopy bool) *largeRead {
 	for _, l := range s.byLane {
 		isSuitable := hasCopy == (l.copyName != "") && (!hasCopy || l.entry.SendsBit == e.SendsBit)
-		if l.isDone && l.entry.Seq == e.Seq && isSuitable {
+		if l.hasRead(e) && isSuitable {
 			return l
 		}
 	}
@@ -177,6 +204,9 @@ func (s *largeReads) isNeeded(l *largeRead) bool {
 	if l.file != nil {
 		return s.dir.compared[l.file.Name] == l.file
 	}
+	if l.loan != nil {
+		return l.loan.Status().IsOpen
+	}
 	r := s.ledger.RecordOf(l.entry)
 	isWaiting := func(f *ledger.Feed) bool {
 		return s.ledger.IsActive(f) && f.Cursor <= l.entry.Seq && s.feeds.sendsBit(f.Target, r) == l.entry.SendsBit
@@ -192,9 +222,10 @@ func (s *largeReads) isCopying(e ledger.Entry) bool {
 	return l != nil && l.copyName != "" && l.entry.Seq == e.Seq
 }
 
-// freeSpace returns the space that the outbox's disk will have when the running copies are complete.
+// freeSpace returns the space that the outbox's disk will have when the running copies and those of the loans are complete.
 func (s *largeReads) freeSpace() disk.Space {
 	space, _ := s.store.Stage.Space() // if it is unknown, only the buffers limit the copies
+	space.FreeBytes -= s.lentBytes()
 	for _, l := range s.byLane {
 		space.FreeBytes -= l.unwritten
 	}
@@ -214,7 +245,7 @@ func (s *largeReads) end(lane ledger.Lane) {
 // endFinished ends the complete reads of an entry that a batch has taken.
 func (s *largeReads) endFinished(e ledger.Entry) {
 	for lane, l := range s.byLane {
-		if l.isDone && l.entry.Seq == e.Seq {
+		if l.hasRead(e) {
 			s.end(lane)
 		}
 	}

@@ -5,8 +5,10 @@ import (
 	"crypto/rand"
 	"errors"
 
+	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // This file creates, connects and closes the parts of a Copier. No part knows the Copier. A part has one of three
@@ -26,6 +28,7 @@ type pipeline struct {
 	unsettled *unsettledFiles
 	writer    *copyWriter
 	reads     *largeReads
+	lender    *lender
 	takeover  *takeover
 	releaser  *releaser
 	doubts    *doubts
@@ -178,6 +181,7 @@ func (c *Copier) closeDirectory() {
 	}
 	c.inquiries.endAll()
 	c.pipeline.reads.endAll()
+	c.pipeline.lender.close()
 	c.dir.close()
 	c.dir = nil
 	c.pipeline = nil
@@ -217,6 +221,8 @@ func (c *Copier) newPipeline() *pipeline {
 		writer: p.writer,
 		byLane: map[ledger.Lane]*largeRead{},
 	}
+	p.lender = c.newLender(p)
+	p.reads.lentBytes = p.lender.unwritten
 	p.takeover = &takeover{
 		ledger:    c.ledger,
 		feeds:     c.feeds,
@@ -281,6 +287,27 @@ func (c *Copier) newPipeline() *pipeline {
 	return p
 }
 
+func (c *Copier) newLender(p *pipeline) *lender {
+	l := &lender{
+		cfg:        &c.cfg,
+		ledger:     c.ledger,
+		dir:        c.dir,
+		store:      c.store,
+		reads:      p.reads,
+		outcomes:   p.outcomes,
+		damage:     p.damage,
+		history:    c.history,
+		unsettled:  p.unsettled,
+		wake:       func() { await.Signal(c.wake) },
+		onWithdraw: c.checkpoints.takeBack,
+		open:       map[*loan.Loan]*lentFile{},
+		paces:      map[string]*pace{},
+		canClone:   map[uint64]bool{},
+	}
+	l.load()
+	return l
+}
+
 // newBatch returns an empty batch, and the staging that takes its copies.
 func (c *Copier) newBatch() (*batch, *staging) {
 	p := c.pipeline
@@ -290,6 +317,7 @@ func (c *Copier) newBatch() (*batch, *staging) {
 		buffers:  c.buffers,
 		writer:   p.writer,
 		reads:    p.reads,
+		lender:   p.lender,
 		outcomes: p.outcomes,
 		enqueue:  c.cfg.Enqueue,
 		damage:   p.damage,

@@ -33,6 +33,7 @@ type staging struct {
 	buffers     *buffers
 	writer      *copyWriter
 	reads       *largeReads
+	lender      *lender
 	outcomes    *readOutcomes
 	damage      *damageCheck
 	withholding *withholding
@@ -90,14 +91,41 @@ func (s *staging) add(ctx context.Context, e ledger.Entry, r ledger.Record, targ
 		if r.Size >= minSealedSize {
 			file.Digest = new(read.sha256)
 		}
-		s.files = append(s.files, file)
-		s.names[set] = append(s.names[set], name)
+		s.list(file, set)
 	}
-	s.bytes += r.Size
-	s.recipients += len(targets)
-	s.free.FreeBytes -= max(r.Size, minCost)
-	s.free.FreeInodes--
+	s.count(r.Size, len(targets))
 	return nil
+}
+
+// lend stages a loan for the only target of a large file, and reports whether it has. The disk must have room for the copy.
+func (s *staging) lend(e ledger.Entry, r ledger.Record, target string) bool {
+	if !fits(s.free, r.Size) {
+		return false
+	}
+	name := stagedName(s.id, e, r)
+	set := ledger.NewTargetSet([]string{target})
+	file := stagedFor(name, e.Name, set)
+	file.Loan = s.lender.lend(name, e, r, target)
+	if file.Loan == nil {
+		return false
+	}
+	s.buffers.add(set.List(), r.Size)
+	s.list(file, set)
+	s.count(r.Size, 1)
+	return true
+}
+
+// list adds a file to the steps P3 and P4.
+func (s *staging) list(file outbox.Staged, to ledger.TargetSet) {
+	s.files = append(s.files, file)
+	s.names[to] = append(s.names[to], file.Entry)
+}
+
+func (s *staging) count(size int64, recipients int) {
+	s.bytes += size
+	s.recipients += recipients
+	s.free.FreeBytes -= max(size, minCost)
+	s.free.FreeInodes--
 }
 
 // write puts the recorded version of a file into stage/. After an error, the caller removes the copy.

@@ -59,6 +59,18 @@ func (s *store) canSyncAll() bool {
 	return *s.hasSyncAll
 }
 
+// canClone reports whether the outbox's file system can make a reflink of a file.
+func (s *store) canClone(original disk.File) bool {
+	const name = largePrefix + "probe"
+	f, err := s.Parent.Create(name, 0o600)
+	if err != nil {
+		return false
+	}
+	isClone := disk.Clone(f, original)
+	_ = errors.Join(f.Close(), s.Parent.Remove(name)) // or the next recovery does
+	return isClone
+}
+
 // checkMode rejects a file system that gives all files the same mode. It examines one copy of each mode.
 func (s *store) checkMode(staged disk.File, mode fs.FileMode) error {
 	if s.checkedModes[mode] {

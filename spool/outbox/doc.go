@@ -14,6 +14,7 @@
 //	    queues/
 //	      <cluster>@<collector>/<id>.<name>    a file with one recipient
 //	      <cluster>@<collector>/<id>.<name> -> ../../shared/<id>    a queue link
+//	      <cluster>@<collector>/<id>.<name> -> lent …    a loan; see package loan
 //	      <cluster>@/<id>.<name>               a file for any collector of the cluster
 //	      <cluster>@<collector>/long~<hash>~…  an entry above 255 bytes; see [disk.WithLongNames]
 //	    shared/<id>                       the body of a shared file
@@ -38,6 +39,7 @@
 //	    ages                              how long files have waited, for Config.MaxAge; see age.go
 //	    conflicts                         the versions that an inbox has not stored; see conflicts.go
 //	    running-<boot id>, suspects       a flag file, and the files that a power cut may have damaged; see powercut.go
+//	    has-loans                         a flag file; belongs to package loan
 //	    in-network                        a flag file; belongs to package node
 //	    node-name                         the node that last opened the outbox; belongs to package node
 //	    origins                           when moved files were first claimed; see age.go

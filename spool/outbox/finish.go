@@ -129,9 +129,9 @@ func (q *Queue) prepareRemoval(ctx context.Context, it *Item, delivered bool) (_
 }
 
 // checkSent verifies that the file has not changed since it was sent. A missing file was removed by an
-// earlier call. If Item.exclusive is set, a stat is sufficient.
+// earlier call. A stat is sufficient if Item.exclusive is set, and for a loan, which no other program can write.
 func (q *Queue) checkSent(it Item) error {
-	if it.exclusive {
+	if it.exclusive || it.IsLent() {
 		d, name := q.locate(it)
 		st, err := d.Stat(name)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // Item is a snapshot of one file in one queue. Its id identifies exactly one content. If the file
@@ -83,6 +84,9 @@ func (it Item) StoresFixed() bool { return it.ID.Seq >= firstSeq }
 // Shared reports whether other queues have or had the same file.
 func (it Item) Shared() bool { return it.body != "" }
 
+// IsLent reports whether the file was a loan when the item was loaded; see [Queue.Borrow].
+func (it Item) IsLent() bool { return loan.IsLoan(it.stat) }
+
 // IsExecutable reports whether the queued file has the executable bit.
 func (it Item) IsExecutable() bool { return spool.IsExecutable(it.stat.Mode) }
 
@@ -101,7 +105,8 @@ func (it Item) withStat(st disk.Stat) Item {
 // ctime, which also changes with the outbox's own renames, a chmod or the removal of another link.
 // A false positive would send the file again under a new id.
 func (it Item) checkUnchanged(st disk.Stat) error {
-	if isSameVersion(it.stat, st) {
+	fillsLoan := it.IsLent() && it.Size == st.Size
+	if isSameVersion(it.stat, st) || fillsLoan {
 		return nil
 	}
 	return it.errChanged()
@@ -143,12 +148,21 @@ func (q *Queue) open(it Item) (disk.File, disk.Stat, error) {
 	return f, f.Opened(), nil
 }
 
+// content is a [disk.File] or a [loan.Borrowed].
+type content interface {
+	io.ReaderAt
+	io.Closer
+	Stat() (disk.Stat, error)
+	Opened() disk.Stat
+	Tag() string
+}
+
 // File is the content of an item, open for reading. Read, Seek and Close must not be called
 // concurrently. The other methods are safe for concurrent use.
 type File struct {
 	*io.SectionReader
 	item           Item
-	file           disk.File
+	file           content
 	recorded       *digestRecord // nil if the file has no record
 	isLongTransfer bool          // the file is counted in the transfers of its queue
 }
@@ -157,7 +171,8 @@ type File struct {
 // caller must close the File.
 //
 // Open returns ErrChanged or ErrDiffers if the file no longer matches the item, ErrDiffers if its size is not that
-// of its receipt, fs.ErrNotExist if it is gone, and spool.ErrNotRegular if it is not a regular file.
+// of its receipt, fs.ErrNotExist if it is gone, and spool.ErrNotRegular if it is not a regular file. For a loan, it
+// returns [loan.ErrPending] and asks the lender for the copy, or it returns [loan.ErrWithdrawn].
 func (q *Queue) Open(it Item) (*File, error) {
 	if err := q.o.calls.enter(); err != nil {
 		return nil, err
@@ -171,17 +186,38 @@ func (q *Queue) Open(it Item) (*File, error) {
 	it.retained = it.retained || hasReceipt
 	f, st, err := q.open(it)
 	if err != nil {
+		if l := q.o.loans.Of(it.fileName()); l != nil {
+			l.Recall()
+		}
 		return nil, err
 	}
 	if err := cmp.Or(recorded.checkSize(st.Size), it.checkUnchanged(st)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
+	return q.newFile(it, f, recorded), nil
+}
+
+// Borrow is like Open, but reads an open loan from its original. The caller must send the file through a [Hasher], to a
+// recipient that publishes it only after [Hasher.Sum] has succeeded.
+func (q *Queue) Borrow(it Item) (*File, error) {
+	l := q.o.loans.Of(it.fileName())
+	if l == nil || !l.Status().IsOpen {
+		return q.Open(it)
+	}
+	original, err := l.Borrow()
+	if err != nil {
+		return nil, err
+	}
+	return q.newFile(it, original, nil), nil
+}
+
+func (q *Queue) newFile(it Item, f content, recorded *digestRecord) *File {
 	long := it.Size >= longTransfer
 	if long {
 		q.unsealed.transfers.Add(1)
 		q.o.sealing.hashes.open(it.digestID())
 	}
-	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, isLongTransfer: long}, nil
+	return &File{SectionReader: io.NewSectionReader(f, 0, it.Size), item: it, file: f, recorded: recorded, isLongTransfer: long}
 }
 
 // ContentID is the same for all queues that open a shared file, until the file is written or replaced.

@@ -12,6 +12,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
@@ -70,6 +71,7 @@ func (o *Outbox) open(ctx context.Context) error {
 	}
 	o.ages.init(o.dirs.relay, &o.ids, o.log)
 	o.origins.init(o.dirs.relay, &o.ids, o.log)
+	o.loans = loan.NewSet(o.dirs.relay)
 	o.createParts()
 	err = runSteps(ctx,
 		func() error { return o.convert(ctx) },
@@ -92,6 +94,7 @@ func (o *Outbox) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	o.loans.EndLoading()
 	o.sampleSizes()
 	o.reserve.existed = o.reserve.fill()
 	o.finder.ProbeLeases(relayName + "/" + spoolIDName)
@@ -119,8 +122,15 @@ func (o *Outbox) createParts() {
 	ids := &o.ids
 	maker := func(name string, d disk.Dir, kind queueKind) *Queue { return newQueue(o, name, d, kind) }
 	o.foreign = foreignNames{log: o.log, names: map[string]struct{}{}}
-	o.queues = &queueSet{parent: o.dirs.queues, kind: deliveryQueue, reserve: &o.reserve, newQueue: maker, byName: map[string]*Queue{}}
-	deadDirs := &queueSet{parent: o.dirs.dead, kind: deadLetters, newQueue: maker, byName: map[string]*Queue{}}
+	o.queues = &queueSet{
+		parent:   o.dirs.queues,
+		kind:     deliveryQueue,
+		reserve:  &o.reserve,
+		loans:    o.loans,
+		newQueue: maker,
+		byName:   map[string]*Queue{},
+	}
+	deadDirs := &queueSet{parent: o.dirs.dead, kind: deadLetters, loans: o.loans, newQueue: maker, byName: map[string]*Queue{}}
 	o.bodies = &bodyStore{dir: o.dirs.shared}
 	o.digests = &digestStore{relay: relay, shared: o.dirs.shared.Dir, ids: ids}
 	o.boot = bootCheck{cfg: &o.cfg, root: o.dirs.root, relay: relay, queues: o.queues, digests: o.digests}

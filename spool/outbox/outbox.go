@@ -13,6 +13,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/versions"
 )
 
@@ -47,6 +48,7 @@ type Outbox struct {
 	versions   *versions.Cache
 	queues     *queueSet
 	bodies     *bodyStore
+	loans      *loan.Set
 	digests    *digestStore
 	positions  *positionStore
 	firstIDs   *firstIDStore
@@ -105,6 +107,9 @@ func (o *Outbox) Queues() []*Queue { return o.queues.all() }
 
 // DeadLetters returns the dead letters of all queues.
 func (o *Outbox) DeadLetters() *DeadLetters { return o.dead }
+
+// Loans returns the loans in the queues and among the dead letters.
+func (o *Outbox) Loans() *loan.Set { return o.loans }
 
 // Versions returns the cache of delivered versions. It must not be used after Close.
 func (o *Outbox) Versions() *versions.Cache { return o.versions }

@@ -8,6 +8,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // Pick claims up to max ready files and makes them available in their queues. It does not wait for
@@ -97,6 +98,8 @@ type Staged struct {
 	To    []intake.Recipient
 	// Digest, if not nil, covers the bytes that were written to the file. The outbox seals the file with it.
 	Digest *spool.Digest
+	// Loan is set if Entry is the link of a loan. Such a file stays where it is unless it has exactly one recipient.
+	Loan *loan.Loan
 }
 
 // Enqueue durably moves files into their queues. The directory "from" must be on the outbox's file system. A file that
@@ -116,19 +119,24 @@ func (o *Outbox) Enqueue(from disk.Dir, files []Staged) error {
 	if len(files) == 0 {
 		return nil
 	}
-	digests := map[*claim]spool.Digest{}
+	staged := map[*claim]Staged{} // only the files with a digest or a loan
 	onQueued := func(queued []*claim) error {
-		o.sealStaged(queued, digests)
+		for _, f := range queued {
+			if l := staged[f].Loan; l != nil {
+				o.loans.Place(l, f.items[0].queue.dir, f.items[0].fileName())
+			}
+		}
+		o.sealStaged(queued, staged)
 		return from.Sync() // otherwise a power cut could keep a queued file's old name too
 	}
 	c := &claimBatch{alloc: o.ids.begin(), state: batchRequeued, onQueued: onQueued}
 	for _, f := range files {
-		if len(f.To) == 0 {
+		if isSharedLoan := f.Loan != nil && len(f.To) > 1; len(f.To) == 0 || isSharedLoan {
 			continue
 		}
 		one := &claim{File: &intake.File{Name: f.Name, To: f.To}, id: o.ids.next(false), from: from, fromName: f.Entry}
-		if f.Digest != nil {
-			digests[one] = *f.Digest
+		if f.Digest != nil || f.Loan != nil {
+			staged[one] = f
 		}
 		c.files = append(c.files, one)
 	}
@@ -136,17 +144,17 @@ func (o *Outbox) Enqueue(from disk.Dir, files []Staged) error {
 }
 
 // sealStaged records the digests of staged files. After a failure, a file is hashed and sealed like any other.
-func (o *Outbox) sealStaged(queued []*claim, digests map[*claim]spool.Digest) {
+func (o *Outbox) sealStaged(queued []*claim, staged map[*claim]Staged) {
 	records := map[digestID]digestRecord{}
 	for _, f := range queued {
-		sum, isKnown := digests[f]
-		if !isKnown {
+		sum := staged[f].Digest
+		if sum == nil {
 			continue
 		}
 		for _, it := range f.items {
 			d, name := it.queue.locate(it)
 			if st, err := d.Stat(name); err == nil {
-				records[it.digestID()] = digestRecord{sum: sum, mtime: st.MTime.UnixNano()}
+				records[it.digestID()] = digestRecord{sum: *sum, mtime: st.MTime.UnixNano()}
 			}
 		}
 	}

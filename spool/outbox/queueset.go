@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // queueSet holds the open directories below queues/ or below dead/. It is safe for concurrent use.
@@ -20,6 +21,7 @@ type queueSet struct {
 	parent   disk.Dir
 	kind     queueKind
 	reserve  *reserve // provides the space for a delivery queue on a full disk
+	loans    *loan.Set
 	newQueue queueMaker
 
 	openMu sync.Mutex // held while a directory is opened; lock order: openMu before mu
@@ -47,7 +49,11 @@ func (s *queueSet) open(name string, create bool) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := s.newQueue(name, d, s.kind)
+	view, err := s.loans.Wrap(d)
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	q := s.newQueue(name, view, s.kind)
 	if create && s.kind == deliveryQueue { // load has opened all others, so this directory is new and empty
 		q.scanned = true
 		q.unsealed.scan = nil

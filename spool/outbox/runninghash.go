@@ -11,6 +11,7 @@ import (
 
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // A file becomes due for sealing while a long transfer is still sending it. The sender and the sealer then share
@@ -185,5 +186,12 @@ func (f *File) NewHasher() Hasher {
 func (h Hasher) ReadAt(p []byte, offset int64) (int, error) { return h.hash.readAt(h.file, p, offset) }
 
 // Sum returns the digest of the whole file, and first reads any part that is not hashed yet. It returns the errors
-// of [File.Unchanged].
-func (h Hasher) Sum() (spool.Digest, error) { return h.hash.finish(h.file, h.file.Unchanged) }
+// of [File.Unchanged], and for a borrowed file those of [loan.Borrowed.Confirm].
+func (h Hasher) Sum() (spool.Digest, error) {
+	sum, err := h.hash.finish(h.file, h.file.Unchanged)
+	original, isBorrowed := h.file.file.(loan.Borrowed)
+	if err != nil || !isBorrowed {
+		return sum, err
+	}
+	return sum, original.Confirm(sum)
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool"
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -240,9 +241,9 @@ func forEachJob(ctx context.Context, jobs []sealJob, do func(sealJob) error) err
 	return cmp.Or(errs...)
 }
 
-// postponeIfInUse returns err unless another program's use of the file has caused it. The file is then sealed later.
+// postponeIfInUse returns err unless another program uses the file, or it is a loan. The file is then sealed later.
 func (j sealJob) postponeIfInUse(err error, now time.Time) error {
-	if !errors.Is(err, spool.ErrInUse) {
+	if !errors.Is(err, spool.ErrInUse) && !errors.Is(err, loan.ErrPending) {
 		return err
 	}
 	j.queue.unsealed.requestScan(scanRequest{since: now.Add(retry.Work.Limit())})
@@ -266,7 +267,8 @@ func (j sealJob) open() (disk.File, error) {
 	d, name := j.locate()
 	f, err := d.Open(name)
 	isDenied := errors.Is(err, fs.ErrPermission) || disk.IsOwn(err)
-	if isDenied || errors.Is(err, fs.ErrNotExist) || errors.Is(err, spool.ErrNotRegular) {
+	isGone := errors.Is(err, fs.ErrNotExist) || errors.Is(err, loan.ErrWithdrawn)
+	if isDenied || isGone || errors.Is(err, spool.ErrNotRegular) {
 		return nil, nil
 	}
 	return f, err

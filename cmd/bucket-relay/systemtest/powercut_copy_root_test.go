@@ -47,6 +47,39 @@ func TestPowerCutWhileCopying(t *testing.T) {
 	}
 }
 
+// A file above 32 MiB is sent from its original. The power fails on the sender's disk, which has the original and the
+// queue. At U4.before-remove, the inbox has published a file that has no private copy.
+func TestPowerCutWhileSendingAnOriginal(t *testing.T) {
+	tier.Gate(t)
+	needRoot(t)
+	t.Parallel()
+	for _, point := range []string{"P3.recorded", "P4.queued", "L1.confirmed", "U4.before-remove", "U6.removed"} {
+		t.Run(point, func(t *testing.T) {
+			busySlots.parallel(t)
+			r := newPowerCutRun(t, "disk", "safe")
+			d, copied := r.disk("disk"), r.mkdir("disk/copied")
+			r.out.options = append(r.out.options, fmt.Sprintf("copy: %q", copied))
+			r.owner, r.up.bin, r.crashEnv = r.up, crashBinary(t), "BUCKET_RELAY_CRASH="+point+":2"
+			r.begin()
+			r.producer.outbox = copied
+			for wave := 0; wave < 4 && r.up.running(); wave++ { // on a busy machine, a file may get its copy first
+				r.produce(1, 33<<20)
+				nodetest.Within(t, waitLimit, "the end of the wave", func() (bool, string) {
+					isDelivered := len(inboxNames(t, r.in)) > wave && len(r.out.claimed()) == 0
+					return !r.up.running() || isDelivered, r.up.tail()
+				})
+			}
+			nodetest.Within(t, waitLimit, "the crash", func() (bool, string) { return !r.up.running(), r.up.tail() })
+			d.cut()
+			d.repower()
+			r.up.restart()
+			r.up.awaitReady()
+			r.awaitAll()
+			r.checkOnce()
+		})
+	}
+}
+
 // The second power cut shows that the receipts were true.
 func TestPowerCutWhileCopyingATree(t *testing.T) {
 	tier.Gate(t)

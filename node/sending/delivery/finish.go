@@ -97,7 +97,10 @@ func (q *queue) recordLocked(r *request, now time.Time, stopping bool) {
 }
 
 // wasAttempted reports whether the result of a file is from an attempt to send it.
-func wasAttempted(err error) bool { return !wasGated(err) && !wasSkipped(err) && !wasMisplaced(err) }
+func wasAttempted(err error) bool {
+	waits := wasGated(err) || awaitsCopy(err)
+	return !waits && !wasSkipped(err) && !wasMisplaced(err)
+}
 
 // dispose updates the directory for the files of a finished request that do not stay in the
 // schedule. Receipts are recorded even while the uploader stops.

@@ -171,10 +171,12 @@ func (r *request) hashModeOf(f *file) hashMode {
 		return hashFirst
 	case f.item.Shared() && f.mismatches == 0 && f.damage == nil:
 		return hashShared
-	case mayStream(f) && !r.turn.hasBase(f):
-		return hashStreamed
+	case !mayStream(f), r.turn.hasBase(f):
+		return hashFirst
+	case f.item.IsLent() && r.mayBorrow(f):
+		return hashBorrowed
 	}
-	return hashFirst
+	return hashStreamed
 }
 
 // mayStream reports whether a file is hashed while it is sent instead of beforehand. A resumed

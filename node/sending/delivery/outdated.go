@@ -15,6 +15,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/longlock"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 	"github.com/bucket-relay/bucket-relay/spool/retry"
 )
 
@@ -291,9 +292,11 @@ func (r *request) isSkipped(f *file) bool {
 	return skips
 }
 
-func wasSkipped(err error) bool { return errors.Is(err, errOutdated) }
+func wasSkipped(err error) bool {
+	return errors.Is(err, errOutdated) || errors.Is(err, loan.ErrWithdrawn)
+}
 
-// dropSkipped removes jobs that were not sent. It returns the files that are still in the queue because of a disk error.
+// dropSkipped removes outdated jobs and withdrawn loans. It returns the files that are still in the queue because of a disk error.
 func (d *queueDir) dropSkipped(ctx context.Context, files []*file) (kept []*file) {
 	if len(files) == 0 {
 		return nil
@@ -301,8 +304,12 @@ func (d *queueDir) dropSkipped(ctx context.Context, files []*file) (kept []*file
 	items := itemsOf(files)
 	left, err := d.dropObsolete(ctx, items)
 	d.setFault(opDropOutdated, err)
-	d.events.record(history.Removed, d.name, without(items, left), func(_ int, e *history.Event) {
+	dropped := without(items, left)
+	d.events.record(history.Removed, d.name, dropped, func(i int, e *history.Event) {
 		e.Reason = reasonSkipped
+		if dropped[i].IsLent() {
+			e.Reason = loan.ErrWithdrawn.Error()
+		}
 		e.Superseded = true
 	})
 	isLeft := idsOf(left)

@@ -35,6 +35,7 @@ const (
 	hashFirst    hashMode = iota // before it is sent
 	hashShared                   // like hashFirst, but once for all queues; the collector detects later damage
 	hashStreamed                 // while it is sent
+	hashBorrowed                 // like hashStreamed, and a lent file is read from its original
 )
 
 // maxHashing limits the pieces of large files that are hashed at a time. A broadcast would otherwise need a
@@ -52,7 +53,12 @@ func newReader() *reader { return &reader{hashing: make(chan struct{}, maxHashin
 // If release is not nil, the caller must call it when the offer is no longer in use, even after an
 // error.
 func (r *reader) open(ctx context.Context, from *outbox.Queue, f *file, mode hashMode) (o link.Offer, release func(), err error) {
-	src, err := from.Open(f.item)
+	open := from.Open
+	if mode == hashBorrowed {
+		open = from.Borrow
+		mode = hashStreamed
+	}
+	src, err := open(f.item)
 	if err != nil {
 		return o, nil, err
 	}

@@ -36,7 +36,7 @@ type triage struct {
 	vanished  []*file                     // the file is no longer on disk
 	dead      []*file                     // the collector will never accept the file
 	changed   []*file                     // the file has changed since it was claimed
-	skipped   []*file                     // the job is outdated
+	skipped   []*file                     // the job is outdated, or the loan is withdrawn
 	misplaced map[fsm.CollectorID][]*file // by the collector that gets the results of its run
 	refused   []*file                     // another collector should be tried at once
 }
@@ -62,6 +62,10 @@ func (t *triage) each(r *request, failed func(*file, *link.Error) (requeue bool)
 		}
 		if wasGated(r.results[i].Err) {
 			t.delayGated(f)
+			continue
+		}
+		if awaitsCopy(r.results[i].Err) {
+			t.delayLent(f)
 			continue
 		}
 		if wasSkipped(r.results[i].Err) {

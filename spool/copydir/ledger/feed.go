@@ -19,6 +19,7 @@ const (
 	LaneUrgent   Lane = "urgent"   // files of high priority
 	LaneLarge    Lane = "large"    // files that are larger than a batch
 	LaneCompared Lane = "compared" // large files that are compared with their records; it has no entries or feeds
+	LaneLent     Lane = "lent"     // the copies that fill loans; it has no entries or feeds either
 	LaneRepeat   Lane = "repeat"   // owed and resent files
 	LaneRefill   Lane = "refill"   // all current files, for an inbox that replaces files; no entry has this lane
 	LaneSkipped  Lane = "skipped"  // files that are read only for their digest; the feed has no target
