@@ -222,7 +222,7 @@ func (s *largeReads) isCopying(e ledger.Entry) bool {
 	return l != nil && l.copyName != "" && l.entry.Seq == e.Seq
 }
 
-// freeSpace returns the space that the outbox's disk will have when the running copies and those of the loans are complete.
+// freeSpace returns the space that the outbox's disk will have when the running copies are complete, and all loans are filled.
 func (s *largeReads) freeSpace() disk.Space {
 	space, _ := s.store.Stage.Space() // if it is unknown, only the buffers limit the copies
 	space.FreeBytes -= s.lentBytes()

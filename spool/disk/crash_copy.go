@@ -7,5 +7,5 @@ const (
 	PointCopyRecorded CrashPoint = "P3.recorded" // cursors advanced, files still staged
 	PointCopyQueued   CrashPoint = "P4.queued"   // files in their queues
 
-	PointLoanConfirmed CrashPoint = "L1.confirmed" // the digest of a lent file in the log, the inbox not told
+	PointLoanConfirmed CrashPoint = "L1.confirmed" // the digest of a lent file in the log, but not sent
 )

@@ -186,7 +186,7 @@ func (f *File) NewHasher() Hasher {
 func (h Hasher) ReadAt(p []byte, offset int64) (int, error) { return h.hash.readAt(h.file, p, offset) }
 
 // Sum returns the digest of the whole file, and first reads any part that is not hashed yet. It returns the errors
-// of [File.Unchanged], and for a borrowed file those of [loan.Borrowed.Confirm].
+// of [File.Unchanged] and [loan.Borrowed.Confirm].
 func (h Hasher) Sum() (spool.Digest, error) {
 	sum, err := h.hash.finish(h.file, h.file.Unchanged)
 	original, isBorrowed := h.file.file.(loan.Borrowed)

@@ -59,10 +59,10 @@ func TestPowerCutWhileSendingAnOriginal(t *testing.T) {
 			r := newPowerCutRun(t, "disk", "safe")
 			d, copied := r.disk("disk"), r.mkdir("disk/copied")
 			r.out.options = append(r.out.options, fmt.Sprintf("copy: %q", copied))
-			r.owner, r.up.bin, r.crashEnv = r.up, crashBinary(t), "BUCKET_RELAY_CRASH="+point+":2"
+			r.owner, r.up.bin, r.crashEnv = r.up, crashBinary(t), "BUCKET_RELAY_CRASH="+point
 			r.begin()
 			r.producer.outbox = copied
-			for wave := 0; wave < 4 && r.up.running(); wave++ { // on a busy machine, a file may get its copy first
+			for wave := 0; wave < 5 && r.up.running(); wave++ { // on a busy machine, a file may get its copy first
 				r.produce(1, 33<<20)
 				nodetest.Within(t, waitLimit, "the end of the wave", func() (bool, string) {
 					isDelivered := len(inboxNames(t, r.in)) > wave && len(r.out.claimed()) == 0

@@ -66,7 +66,7 @@ func (b Borrowed) Confirm(sum spool.Digest) error {
 // Opened describes the loan.
 func (b Borrowed) Opened() disk.Stat { return b.loan.stat() }
 
-// Stat is like Opened, because only the lender can tell whether the original has changed.
+// Stat is like Opened, because only the lender checks whether the original has changed.
 func (b Borrowed) Stat() (disk.Stat, error) { return b.loan.stat(), nil }
 
 // Tag returns "", because a file with a tag is not lent.
