@@ -12,7 +12,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // A file of more than batchBytes is read in slices, one in each step, so that other files are noticed and pass it. Each
@@ -31,7 +30,7 @@ type largeRead struct {
 	entry    ledger.Entry
 	feeds    []*ledger.Feed // they had space when the read began
 	file     *intake.File   // replaces entry and feeds in ledger.LaneCompared
-	loan     *loan.Loan     // replaces feeds in ledger.LaneLent
+	lent     *lentFile      // replaces feeds in ledger.LaneLent
 	copyName string         // "" if only the digest is needed
 
 	unwritten int64 // the space that the copy will still take
@@ -53,7 +52,7 @@ func (l *largeRead) start(read func(pause func() bool) (content, error)) {
 
 // hasRead reports whether the read is complete, and a batch may take it for an entry.
 func (l *largeRead) hasRead(e ledger.Entry) bool {
-	return l.isDone && l.loan == nil && l.entry.Seq == e.Seq
+	return l.isDone && l.lent == nil && l.entry.Seq == e.Seq
 }
 
 // largeReads has the running and the finished reads of large files.
@@ -93,6 +92,9 @@ func (s *largeReads) startEntry(ctx context.Context, lane ledger.Lane, e ledger.
 			return s.dir.readInto(ctx, recordedVersion(e, r), &stagedWriter{pause: pause})
 		}
 		to := copyPlace{dir: s.store.Parent, name: l.copyName, free: s.freeSpace(), syncs: true, pause: pause}
+		if l.lent != nil {
+			to.original = l.lent.original
+		}
 		l.unwritten = r.Size
 		return s.writer.write(ctx, e, r, to)
 	})
@@ -101,18 +103,18 @@ func (s *largeReads) startEntry(ctx context.Context, lane ledger.Lane, e ledger.
 }
 
 // startFill begins the copy for a loan, unless another loan is being filled.
-func (s *largeReads) startFill(ctx context.Context, lent *loan.Loan, e ledger.Entry, r ledger.Record) {
+func (s *largeReads) startFill(ctx context.Context, lent *lentFile, r ledger.Record) {
 	if s.byLane[ledger.LaneLent] == nil {
-		s.startEntry(ctx, ledger.LaneLent, e, r).loan = lent
+		s.startEntry(ctx, ledger.LaneLent, lent.entry, r).lent = lent
 	}
 }
 
-func (s *largeReads) isFilling(lent *loan.Loan) bool {
+func (s *largeReads) isFilling(lent *lentFile) bool {
 	l := s.byLane[ledger.LaneLent]
-	return l != nil && l.loan == lent
+	return l != nil && l.lent == lent
 }
 
-func (s *largeReads) endFill(lent *loan.Loan) {
+func (s *largeReads) endFill(lent *lentFile) {
 	if s.isFilling(lent) {
 		s.end(ledger.LaneLent)
 	}
@@ -204,8 +206,8 @@ func (s *largeReads) isNeeded(l *largeRead) bool {
 	if l.file != nil {
 		return s.dir.compared[l.file.Name] == l.file
 	}
-	if l.loan != nil {
-		return l.loan.Status().IsOpen
+	if l.lent != nil {
+		return l.lent.Status().IsOpen
 	}
 	r := s.ledger.RecordOf(l.entry)
 	isWaiting := func(f *ledger.Feed) bool {

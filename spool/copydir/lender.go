@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -48,7 +47,7 @@ type lender struct {
 	wake       func()                                               // causes another step
 	onWithdraw func(key ledger.Sum, version uint64, isDeleted bool) // precedes the removal from the queue
 
-	open     map[*loan.Loan]*lentFile
+	open     []*lentFile      // the oldest first
 	paces    map[string]*pace // by target, while it has open loans
 	canClone map[uint64]bool  // by the device of an original
 	timer    *time.Timer      // nil before the first loan
@@ -59,9 +58,19 @@ type lentFile struct {
 	*loan.Loan
 	entry  ledger.Entry
 	target string
-	// receiptDue is the time until which a confirmed upload may still get its receipt. A copy would be needless, and the
-	// deletion of the original would count as a loss.
+	// original lets the file be copied after its deletion or rename. It is nil for a loan that load has found.
+	original  disk.File
+	fillStamp ledger.Stamp // the stamp that the running copy expects
+	// receiptDue is the time until which a confirmed upload may still get its receipt. A copy would be needless.
 	receiptDue time.Time
+}
+
+// closeOriginal ends any use of the original.
+func (f *lentFile) closeOriginal() {
+	f.Recall()
+	if f.original != nil {
+		_ = f.original.Close() // it was only read
+	}
 }
 
 // pace measures how fast the queue of a target reads its loans.
@@ -83,14 +92,15 @@ func (l *lender) load() {
 	for _, left := range l.cfg.Outbox.Loans().All() {
 		f := &lentFile{Loan: left, entry: ledger.Entry{Name: left.Status().Name, SendsBit: spool.IsExecutable(left.Mode)}}
 		_, _ = fmt.Sscanf(left.Note, noteFormat, &f.entry.Seq, &f.target) // no record has the version 0
-		l.open[left] = f
+		l.open = append(l.open, f)
 	}
+	slices.SortFunc(l.open, func(a, b *lentFile) int { return cmp.Compare(a.entry.Seq, b.entry.Seq) })
 }
 
 // close closes the originals.
 func (l *lender) close() {
-	for lent := range l.open {
-		lent.Recall()
+	for _, f := range l.open {
+		f.closeOriginal()
 	}
 	if l.timer != nil {
 		l.timer.Stop()
@@ -124,7 +134,7 @@ func (l *lender) lend(name string, e ledger.Entry, r ledger.Record, target strin
 		_ = original.Close()
 		return nil
 	}
-	l.open[lent] = &lentFile{Loan: lent, entry: ledger.Entry{Name: e.Name, Seq: r.Version, SendsBit: e.SendsBit}, target: target}
+	l.open = append(l.open, &lentFile{Loan: lent, entry: e, target: target, original: original})
 	return lent
 }
 
@@ -157,9 +167,9 @@ func (l *lender) clones(original disk.File) bool {
 
 // unwritten returns the space that the copies of the loans would take, except for the copy that is being written.
 func (l *lender) unwritten() (bytes int64) {
-	for lent := range l.open {
-		if !l.reads.isFilling(lent) {
-			bytes += lent.Size
+	for _, f := range l.open {
+		if !l.reads.isFilling(f) {
+			bytes += f.Size
 		}
 	}
 	return bytes
@@ -174,23 +184,35 @@ func (l *lender) scheduleReview() {
 
 // review takes the next step of each loan. It must precede the search for new versions, which forgets to whom a file is owed.
 func (l *lender) review(ctx context.Context) error {
-	maps.DeleteFunc(l.open, func(lent *loan.Loan, _ *lentFile) bool { return !lent.Status().IsOpen })
-	files := slices.SortedFunc(maps.Values(l.open), func(a, b *lentFile) int { return cmp.Compare(a.entry.Seq, b.entry.Seq) })
+	l.forgetEnded()
 	for target, p := range l.paces {
 		p.update()
-		if !slices.ContainsFunc(files, func(f *lentFile) bool { return f.target == target }) {
+		if !slices.ContainsFunc(l.open, func(f *lentFile) bool { return f.target == target }) {
 			delete(l.paces, target)
 		}
 	}
-	for _, f := range files {
+	for _, f := range l.open {
 		if err := l.advance(ctx, f); err != nil {
 			return err
 		}
 	}
-	if len(files) > 0 {
+	if len(l.open) > 0 {
 		l.scheduleReview()
 	}
 	return nil
+}
+
+func (l *lender) forgetEnded() {
+	var open []*lentFile
+	for _, f := range l.open {
+		if f.Status().IsOpen {
+			open = append(open, f)
+			continue
+		}
+		l.reads.endFill(f)
+		f.closeOriginal()
+	}
+	l.open = open
 }
 
 func (l *lender) advance(ctx context.Context, f *lentFile) error {
@@ -203,12 +225,12 @@ func (l *lender) advance(ctx context.Context, f *lentFile) error {
 	isSlow := l.paces[f.target] != nil && l.paces[f.target].isSlow
 	switch {
 	case time.Now().Before(f.receiptDue):
-		l.reads.endFill(f.Loan)
+		l.reads.endFill(f)
 	case !isWanted:
 		return l.withdraw(f, false)
 	case s.Offered != nil:
 		return l.confirm(f, r, *s.Offered)
-	case l.reads.isFilling(f.Loan):
+	case l.reads.isFilling(f):
 		return l.finishFill(f, r)
 	case s.NeedsCopy, isSlow, !r.State().IsCurrent():
 		l.startFill(ctx, f, r)
@@ -234,13 +256,31 @@ func (l *lender) confirm(f *lentFile, r ledger.Record, sum spool.Digest) error {
 	return nil
 }
 
-// startFill begins to copy a lent file. A version with a digest may have arrived already, so it must keep its id even if
-// a touch has changed its stamp.
+// startFill begins to copy a lent file.
 func (l *lender) startFill(ctx context.Context, f *lentFile, r ledger.Record) {
-	if st, err := l.dir.Tree.Stat(f.entry.Name); err == nil && r.IsRead && st.Size == r.Size {
-		r.Stamp = ledger.StampOf(st)
+	r.Stamp = l.stampToRead(f, r)
+	f.fillStamp = r.Stamp
+	l.reads.startFill(ctx, f, r)
+}
+
+// stampToRead returns the stamp that an original must have while it is copied. Two events change the stamp of a version
+// that must still be delivered under its id: the loss of its name, and a touch after an inbox may have published it.
+func (l *lender) stampToRead(f *lentFile, r ledger.Record) ledger.Stamp {
+	named, err := l.dir.Tree.Stat(f.entry.Name)
+	st := named
+	hasName := err == nil
+	if f.original != nil {
+		st, err = f.original.Stat()
+		hasName = hasName && named.Ino == st.Ino
 	}
-	l.reads.startFill(ctx, f.Loan, f.entry, r)
+	if err != nil || st.Size != r.Size {
+		return r.Stamp
+	}
+	hasOnlyLostName := !hasName && st.MTime.Equal(f.MTime)
+	if hasOnlyLostName || r.IsRead { // the copy of a read version is compared with its digest
+		return ledger.StampOf(st)
+	}
+	return r.Stamp
 }
 
 // finishFill completes step P2 for a loan whose read has ended.
@@ -249,8 +289,14 @@ func (l *lender) finishFill(f *lentFile, r ledger.Record) error {
 	if !read.isDone {
 		return nil
 	}
-	defer l.reads.endFill(f.Loan)
+	defer l.reads.endFill(f)
 	err := read.err
+	if errors.Is(err, remote.ErrChanged) && l.dir.lacks(f.entry.Name) {
+		if l.stampToRead(f, r) != f.fillStamp { // it has lost its name during the copy, which the next review repeats
+			return nil
+		}
+		err = remote.ErrGone
+	}
 	if errors.Is(err, errOtherContent) {
 		err = l.damage.judge(f.entry.Name, r, []string{f.target})
 	}

@@ -152,6 +152,7 @@ func TestLentFileIsSentWithoutACopy(t *testing.T) {
 		u := r.beginLoan()
 		r.wantAccount(Account{Delivered: Amount{1, 1}, ToGo: Amount{1, lentSize}})
 		u.wantEnd("one")
+		synctest.Sleep(paceInterval / 2) // the receipt is on its way
 		r.must(u.finish())
 		r.wantAllDelivered()
 		for _, op := range r.faults.Ops() {
@@ -179,10 +180,6 @@ func TestOriginalThatChangesDuringItsUploadIsNotConfirmed(t *testing.T) {
 				r.must(err)
 				isRestamped = now.Sys().(*syscall.Stat_t).Ctim != st.Sys().(*syscall.Stat_t).Ctim
 			}
-		},
-		"replaced": func(r *rig) {
-			r.must(os.Remove(r.path("large")))
-			r.writeLarge("two")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -236,11 +233,42 @@ func TestCheckpointFollowsAWithdrawnLoan(t *testing.T) {
 	})
 }
 
-func TestOriginalThatIsDeletedDuringItsUploadIsMissed(t *testing.T) {
+func TestOriginalThatLosesItsNameDuringItsUploadIsDelivered(t *testing.T) {
+	for name, remove := range map[string]func(r *rig) error{
+		"deleted": func(r *rig) error { return os.Remove(r.path("large")) },
+		"renamed": func(r *rig) error { return os.Rename(r.path("large"), r.path(".hidden")) },
+		"deleted during its copy": func(r *rig) error {
+			r.faults.FailWhen(func(op disktest.Op) error {
+				if op.Kind == "write" && strings.HasPrefix(op.Name, largePrefix) {
+					_ = os.Remove(r.path("large")) // only the first call succeeds
+				}
+				return nil
+			})
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(r *rig) {
+				u := r.beginLoan()
+				r.must(remove(r))
+				r.must(u.file.Close())
+				u.queue.Return(u.item)
+				if id := r.wantCopy("one"); id != u.item.ID {
+					t.Errorf("the file has the id %v, want %v", id, u.item.ID)
+				}
+				r.scan()
+				r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N == 0 })
+			})
+		})
+	}
+}
+
+func TestOriginalThatIsChangedAndDeletedDuringItsUploadIsMissed(t *testing.T) {
 	run(t, func(r *rig) {
 		u := r.beginLoan()
 		p := r.NewCheckpoint()
 		defer r.closeCheckpoint(p)
+		r.writeLarge("two")
 		r.must(os.Remove(r.path("large")))
 		_, _ = u.end()
 		u.wantWithdrawn()
@@ -248,20 +276,6 @@ func TestOriginalThatIsDeletedDuringItsUploadIsMissed(t *testing.T) {
 		if lost := p.State().Lost; lost != 1 {
 			t.Errorf("the checkpoint has lost %d files, want 1", lost)
 		}
-	})
-}
-
-func TestOriginalMayBeDeletedWhileItsReceiptIsOnTheWay(t *testing.T) {
-	run(t, func(r *rig) {
-		u := r.beginLoan()
-		_, err := u.hasher.Sum()
-		r.must(errors.Join(err, os.Remove(r.path("large"))))
-		r.scan()
-		r.must(u.file.Close())
-		synctest.Sleep(paceInterval / 2)
-		r.must(u.finish())
-		r.scan()
-		r.wantStatus("no missed file", func(s Status) bool { return s.Missed.N == 0 })
 	})
 }
 

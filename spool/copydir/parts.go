@@ -8,7 +8,6 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/await"
 	"github.com/bucket-relay/bucket-relay/spool/copydir/ledger"
 	"github.com/bucket-relay/bucket-relay/spool/disk"
-	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 // This file creates, connects and closes the parts of a Copier. No part knows the Copier. A part has one of three
@@ -300,7 +299,6 @@ func (c *Copier) newLender(p *pipeline) *lender {
 		unsettled:  p.unsettled,
 		wake:       func() { await.Signal(c.wake) },
 		onWithdraw: c.checkpoints.takeBack,
-		open:       map[*loan.Loan]*lentFile{},
 		paces:      map[string]*pace{},
 		canClone:   map[uint64]bool{},
 	}

@@ -37,6 +37,7 @@ type Source struct {
 
 	finder *intake.Finder // knows which shares grant leases; may be nil
 	evicts bool           // reads come from the disk, and not from the page cache
+	held   disk.File      // if not nil, Read reads this open file, which may have lost its name
 }
 
 // List implements remote.Reader.
@@ -190,7 +191,7 @@ func (s Source) open(v remote.Version) (disk.File, error) {
 	if !remote.IsRelativePath(v.Name) {
 		return nil, remote.NotARelativePath()
 	}
-	f, err := s.Tree.Open(v.Name)
+	f, err := s.openFile(v.Name)
 	if err != nil {
 		return nil, readError(err)
 	}
@@ -200,6 +201,23 @@ func (s Source) open(v remote.Version) (disk.File, error) {
 	}
 	return f, nil
 }
+
+func (s Source) openFile(name string) (disk.File, error) {
+	if s.held == nil {
+		return s.Tree.Open(name)
+	}
+	st, err := s.held.Stat()
+	return reopened{s.held, st}, err
+}
+
+// reopened is a further use of an open file. Closing it leaves the file open.
+type reopened struct {
+	disk.File
+	stat disk.Stat
+}
+
+func (f reopened) Opened() disk.Stat { return f.stat }
+func (reopened) Close() error        { return nil }
 
 func versionOf(name string, st disk.Stat) remote.Version {
 	return remote.Version{Name: name, Size: st.Size, ModTime: st.MTime.UTC().Truncate(time.Second), ETag: ledger.StampOf(st).String()}

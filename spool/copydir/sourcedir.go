@@ -332,7 +332,9 @@ func (d *sourceDir) createdAt(f *intake.File) time.Time {
 
 // readInto reads one version of a file, and returns its digests.
 func (d *sourceDir) readInto(ctx context.Context, v remote.Version, w *stagedWriter) (content, error) {
-	err := d.Read(ctx, v, nil, w)
+	source := d.Source
+	source.held = w.original
+	err := source.Read(ctx, v, nil, w)
 	return w.hasher.finish(), cmp.Or(ctx.Err(), err)
 }
 

@@ -31,6 +31,7 @@ type stagedWriter struct {
 	memory   *bytes.Buffer // replaces file for a capture; see unsettledFiles
 	pause    func() bool   // nil for a small file; see largeRead
 	isReread bool          // the record has the digest already
+	original disk.File     // see Source.held
 
 	hasher   contentHasher
 	written  int64
@@ -122,6 +123,8 @@ type copyPlace struct {
 	free  disk.Space
 	syncs bool
 	pause func() bool
+	// original, if not nil, is read instead of the name.
+	original disk.File
 }
 
 // write fails with remote.ErrChanged unless the file has the recorded stamp from the start of the read to its end, and with
@@ -133,7 +136,7 @@ func (c *copyWriter) write(ctx context.Context, e ledger.Entry, r ledger.Record,
 	if !fits(to.free, r.Size) {
 		return read, errNoSpace
 	}
-	w := &stagedWriter{pause: to.pause, isReread: r.IsRead}
+	w := &stagedWriter{pause: to.pause, isReread: r.IsRead, original: to.original}
 	w.hasher.prefixSize = c.history[r.Key].previousSize
 	w.modified = time.UnixMilli(e.At) // for a directory
 	w.file, err = to.dir.Create(to.name, disk.CopyMode(stagedMode(e)))

@@ -34,10 +34,10 @@ func newLendingRig(t *testing.T, name string) *lendingRig {
 	t.Cleanup(func() { _ = r.stage.Close() })
 	original, err := r.stage.Open("original")
 	r.must(err)
+	t.Cleanup(func() { _ = original.Close() })
 	terms := loan.Terms{Size: int64(len(lentText)), MTime: time.Unix(1e9, 1), Mode: 0o740, Note: "7 c@"}
 	lent, err := r.o.Loans().New(r.stage, "link", terms, loan.Lender{Original: original, Read: new(atomic.Int64), OnChange: func() {}})
 	r.must(err)
-	t.Cleanup(lent.Recall)
 	staged := Staged{Entry: "link", Name: name, To: []intake.Recipient{{Queue: testQueue}}, Loan: lent}
 	r.must(r.o.Enqueue(disk.WithLongNames(r.stage), []Staged{staged}))
 	return r

@@ -94,6 +94,8 @@ func (d diagnosis) retryRemedy(f *file) message.Text {
 	switch {
 	case f.code == codeIO:
 		return diskErrorRemedy(d.q.id)
+	case f.code == codeCopying:
+		return message.Format("wait; that takes longer for a larger file")
 	case f.code != link.CodeInUse:
 		return nil
 	case f.readErr != nil:

@@ -2,6 +2,7 @@ package loan
 
 import (
 	"errors"
+	"io"
 	"sync"
 	"sync/atomic"
 
@@ -11,10 +12,10 @@ import (
 
 var (
 	// ErrPending is returned for a loan that cannot be read before it is filled. Try again later.
-	ErrPending = errors.New("its private copy is not complete yet")
+	ErrPending = errors.New("it is being copied to the staging area first")
 	// ErrWithdrawn is returned for a loan that will never have content. The lender accounts for the file, so the caller
 	// drops the entry as obsolete.
-	ErrWithdrawn = errors.New("its original was changed or deleted before the delivery, or could not be copied")
+	ErrWithdrawn = errors.New("its upload was given up, because the original has changed or cannot be read")
 )
 
 // state says what the entry of a loan is.
@@ -29,7 +30,7 @@ const (
 
 // Lender connects a loan with the owner of its original.
 type Lender struct {
-	Original disk.File     // the loan closes it
+	Original io.ReaderAt   // is read until the loan has ended or is recalled
 	Read     *atomic.Int64 // counts the bytes that the borrower reads
 	OnChange func()        // is called when [Loan.Status] needs the lender's attention; it must not block
 }
@@ -47,7 +48,8 @@ type Loan struct {
 	dir   *queueDir // has the entry; nil until Set.Place
 	entry string
 	// content is the original, or the copy if the loan is filled during an upload. It is nil once no borrower can use it.
-	content    disk.File
+	content    io.ReaderAt
+	openCopy   disk.File // may be nil
 	isBorrowed bool
 	offered    *spool.Digest // the digest of the bytes that the borrower has read
 	confirmed  *spool.Digest
@@ -97,7 +99,7 @@ func (l *Loan) Confirm(sum spool.Digest) {
 	l.decide()
 }
 
-// Recall closes the original, which ends any upload that is not confirmed yet. The loan then needs its copy.
+// Recall ends the use of the original, and so any upload that is not confirmed yet. The loan then needs its copy.
 func (l *Loan) Recall() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -106,12 +108,14 @@ func (l *Loan) Recall() {
 	}
 }
 
-// closeLocked closes the content, and informs the borrower and the lender.
+// closeLocked gives up the content, and informs the borrower and the lender.
 func (l *Loan) closeLocked() {
 	if l.content == nil {
 		return
 	}
-	_ = l.content.Close() // it was only read
+	if l.openCopy != nil {
+		_ = l.openCopy.Close() // it was only read
+	}
 	l.content = nil
 	l.decide()
 	l.onChange()
@@ -132,9 +136,16 @@ func (l *Loan) Fill(from disk.Dir, name string, sum spool.Digest) error {
 	l.confirmed = &sum
 	l.closeLocked()
 	if l.isBorrowed && wasReadable {
-		l.content, _ = l.dir.Dir.Open(l.entry) // the next attempt reports an error
+		l.continueWithCopyLocked()
 	}
 	return errors.Join(l.dir.Sync(), from.Sync())
+}
+
+func (l *Loan) continueWithCopyLocked() {
+	if f, err := l.dir.Dir.Open(l.entry); err == nil { // the next attempt reports an error
+		l.openCopy = f
+		l.content = f
+	}
 }
 
 // Withdraw durably ends an open loan without a copy. It uses a free name in the directory scratch, which must be on the

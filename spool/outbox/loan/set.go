@@ -64,7 +64,7 @@ func (s *Set) EndLoading() {
 }
 
 // New creates the link of a loan under a name in the directory stage. The caller syncs that directory, moves the link into
-// a queue, and calls Place. After an error, the caller still owns the original.
+// a queue, and calls Place.
 func (s *Set) New(stage disk.Dir, name string, t Terms, by Lender) (*Loan, error) {
 	if !s.isFlagged.Load() {
 		if err := disk.ReplaceFile(s.relay, flagName, nil, 0o640); err != nil {
