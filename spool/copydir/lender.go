@@ -293,6 +293,7 @@ func (l *lender) finishFill(f *lentFile, r ledger.Record) error {
 	err := read.err
 	if errors.Is(err, remote.ErrChanged) && l.dir.lacks(f.entry.Name) {
 		if l.stampToRead(f, r) != f.fillStamp { // it has lost its name during the copy, which the next review repeats
+			l.wake()
 			return nil
 		}
 		err = remote.ErrGone
