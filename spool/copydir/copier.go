@@ -405,6 +405,10 @@ func (c *Copier) awaitWork(ctx context.Context, more bool) {
 	if more {
 		c.dir.finder.Signal()
 	}
+	var review <-chan time.Time
+	if len(c.pipeline.lender.open) > 0 {
+		review = time.After(reviewInterval)
+	}
 	var backoff retry.Backoff
 	for {
 		var poll <-chan time.Time
@@ -420,6 +424,7 @@ func (c *Copier) awaitWork(ctx context.Context, more bool) {
 			call()
 		case <-c.dir.finder.Wake():
 		case <-c.wake:
+		case <-review:
 		case <-c.cfg.Copies.changed:
 		case <-ctx.Done():
 		}

@@ -26,6 +26,8 @@ const (
 	minLoanRate = 64 << 20
 	// paceInterval is the time over which that speed is measured.
 	paceInterval = time.Second
+	// reviewInterval is the longest time between two steps of the copier while a loan is open.
+	reviewInterval = paceInterval / 4
 	// maxLoans bounds the originals that are open.
 	maxLoans = 64
 )
@@ -50,7 +52,6 @@ type lender struct {
 	open     []*lentFile      // the oldest first
 	paces    map[string]*pace // by target, while it has open loans
 	canClone map[uint64]bool  // by the device of an original
-	timer    *time.Timer      // nil before the first loan
 }
 
 // lentFile is the version for which a loan stands.
@@ -102,9 +103,6 @@ func (l *lender) close() {
 	for _, f := range l.open {
 		f.closeOriginal()
 	}
-	if l.timer != nil {
-		l.timer.Stop()
-	}
 }
 
 // lend stages a loan under a name, for the only target of an entry. It returns nil if the file needs a copy.
@@ -125,7 +123,6 @@ func (l *lender) lend(name string, e ledger.Entry, r ledger.Record, target strin
 	disk.KeepAccessTime(original)
 	if l.paces[target] == nil {
 		l.paces[target] = &pace{since: time.Now()}
-		l.scheduleReview()
 	}
 	terms := loan.Terms{Size: st.Size, MTime: st.MTime, Mode: stagedMode(e), Note: fmt.Sprintf(noteFormat, r.Version, target)}
 	by := loan.Lender{Original: original, Read: &l.paces[target].read, OnChange: l.wake}
@@ -175,13 +172,6 @@ func (l *lender) unwritten() (bytes int64) {
 	return bytes
 }
 
-func (l *lender) scheduleReview() {
-	if l.timer == nil {
-		l.timer = time.AfterFunc(paceInterval, l.wake)
-	}
-	l.timer.Reset(paceInterval / 4)
-}
-
 // review takes the next step of each loan. It must precede the search for new versions, which forgets to whom a file is owed.
 func (l *lender) review(ctx context.Context) error {
 	l.forgetEnded()
@@ -195,9 +185,6 @@ func (l *lender) review(ctx context.Context) error {
 		if err := l.advance(ctx, f); err != nil {
 			return err
 		}
-	}
-	if len(l.open) > 0 {
-		l.scheduleReview()
 	}
 	return nil
 }
@@ -250,7 +237,6 @@ func (l *lender) confirm(f *lentFile, r ledger.Record, sum spool.Digest) error {
 	if err := l.ledger.Commit(); err != nil {
 		return err
 	}
-	disk.Crash(disk.PointLoanConfirmed)
 	f.Confirm(sum)
 	f.receiptDue = time.Now().Add(paceInterval)
 	return nil
