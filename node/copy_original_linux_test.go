@@ -1,8 +1,11 @@
 package node
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -107,6 +110,23 @@ func TestRetainedFileIsNotSentFromItsOriginal(t *testing.T) {
 		if hub.modesAfter("L") != "-" || shop.countCopies("dump*") > 0 {
 			t.Fatal("the inbox had the file before its sender had a copy")
 		}
+		shop.awaitCopy("dump", largeText("a"))
+	})
+}
+
+func TestLoanInAReplacedStagingAreaWaitsForItsReturn(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		hub, shop := lendFile(t, "", ", rate: 4MB/s")
+		staging := hub.Spools().Spools[0].Path
+		hub.world.must(errors.Join(os.Rename(staging, staging+".old"), os.Mkdir(staging, 0o750)))
+		hub.outboxes.Check()
+		checkUntil(t, hub.Node, "the remedy", func() (bool, string) {
+			all := hub.Spools().Spools
+			hasRemedy := func(s httpapi.Spool) bool { return strings.HasPrefix(s.Remedy, "move the replaced staging area back") }
+			return slices.ContainsFunc(all, hasRemedy), fmt.Sprintf("%+v", all)
+		})
+		hub.world.must(errors.Join(removeInUse(t, staging), os.Rename(staging+".old", staging)))
 		shop.awaitCopy("dump", largeText("a"))
 	})
 }

@@ -249,6 +249,7 @@ func (o *Outboxes) formerRole(c config.Uploader, r *role) *role {
 	for i := 2; slices.ContainsFunc(o.dirs.roles(), hasName); i++ {
 		name = fmt.Sprintf("%s (replaced %d)", c.Name, i)
 	}
+	r.outbox.Loans().Orphan()
 	r.outbox.Rescan()
 	return &role{
 		cfg:      c,

@@ -267,7 +267,7 @@ func (j sealJob) open() (disk.File, error) {
 	d, name := j.locate()
 	f, err := d.Open(name)
 	isDenied := errors.Is(err, fs.ErrPermission) || disk.IsOwn(err)
-	isGone := errors.Is(err, fs.ErrNotExist) || errors.Is(err, loan.ErrWithdrawn)
+	isGone := errors.Is(err, fs.ErrNotExist) || errors.Is(err, loan.ErrWithdrawn) || errors.Is(err, loan.ErrOrphaned)
 	if isDenied || isGone || errors.Is(err, spool.ErrNotRegular) {
 		return nil, nil
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/bucket-relay/bucket-relay/spool/message"
 	"github.com/bucket-relay/bucket-relay/spool/outbox"
 	"github.com/bucket-relay/bucket-relay/spool/outbox/intake"
+	"github.com/bucket-relay/bucket-relay/spool/outbox/loan"
 )
 
 var healthy = spool.Condition{Status: spool.StatusOK}
@@ -239,6 +240,8 @@ func (d diagnosis) stuckFile(f *file) spool.Condition {
 		remedy := message.Format("give user %s read access to the file, which is in the .relay directory of %s", userdb.OwnName(), q.env.outbox.Text())
 		if errors.Is(f.readErr, syscall.EMFILE) {
 			remedy = message.Of(intake.RemedyOpenFiles)
+		} else if errors.Is(f.readErr, loan.ErrOrphaned) {
+			remedy = message.Format("move the replaced staging area back, or delete it when its other files are sent")
 		} else if errors.Is(f.readErr, syscall.EACCES) && !message.ThisSystem.IsWindows() {
 			remedy = intake.AccessRemedy(userdb.OwnName(), q.env.outbox.Dir())
 		}

@@ -10,7 +10,7 @@ import (
 // maxConfirmTime bounds the wait for a busy lender. An inbox tolerates a longer pause before the end of a body.
 const maxConfirmTime = 5 * time.Second
 
-// Borrowed is the content of a loan during one upload. Its errors are [ErrPending] and [ErrWithdrawn]. It is safe for
+// Borrowed is the content of a loan during one upload. It returns only the errors of this package. It is safe for
 // concurrent use.
 type Borrowed struct{ loan *Loan }
 

@@ -16,6 +16,8 @@ var (
 	// ErrWithdrawn is returned for a loan that will never have content. The lender accounts for the file, so the caller
 	// drops the entry as obsolete.
 	ErrWithdrawn = errors.New("its upload was given up, because the original has changed or cannot be read")
+	// ErrOrphaned is returned for a loan that no lender will fill; see [Set.Orphan].
+	ErrOrphaned = errors.New("its staging area was replaced before the file was copied into it, so only the original has its content")
 )
 
 // state says what the entry of a loan is.
@@ -176,8 +178,11 @@ func (l *Loan) replaceLocked(from disk.Dir, name string, next state) error {
 
 // errLocked returns why the loan has no content.
 func (l *Loan) errLocked() error {
-	if l.state == withdrawn {
+	switch {
+	case l.state == withdrawn:
 		return ErrWithdrawn
+	case l.dir != nil && l.dir.set.isOrphaned.Load():
+		return ErrOrphaned
 	}
 	return ErrPending
 }

@@ -15,9 +15,10 @@ const flagName = "has-loans"
 
 // Set has the loans in the queues and among the dead letters of one outbox. It is safe for concurrent use.
 type Set struct {
-	relay     disk.Dir
-	isLoading atomic.Bool // an earlier run may have left loans
-	isFlagged atomic.Bool // this run has made the flag file durable
+	relay      disk.Dir
+	isLoading  atomic.Bool // an earlier run may have left loans
+	isFlagged  atomic.Bool // this run has made the flag file durable
+	isOrphaned atomic.Bool
 
 	mu sync.Mutex // acquired after Loan.mu
 	// byEntry also has the filled loans until their entries leave, because a listing may have seen their links. An entry
@@ -86,6 +87,10 @@ func (s *Set) Place(l *Loan, dir disk.Dir, entry string) {
 	l.entry = entry
 	s.add(entry, l)
 }
+
+// Orphan records that the outbox has no lender any more. Its loans stay, because the record of the copier counts a file
+// that has left its queue as delivered, and the outbox may return to its place.
+func (s *Set) Orphan() { s.isOrphaned.Store(true) }
 
 // All returns the loans in unspecified order. Some may have ended.
 func (s *Set) All() []*Loan {
