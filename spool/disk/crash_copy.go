@@ -6,6 +6,4 @@ const (
 	PointCopyStaged   CrashPoint = "P2.staged"   // staged files durable, cursors unchanged
 	PointCopyRecorded CrashPoint = "P3.recorded" // cursors advanced, files still staged
 	PointCopyQueued   CrashPoint = "P4.queued"   // files in their queues
-
-	PointLoanConfirmed CrashPoint = "L1.confirmed" // the digest of a lent file in the log, but not sent
 )

@@ -360,6 +360,19 @@ func (o *outbox) touchClaims() {
 	}
 }
 
+// lentSize is the size of a copied file that is large enough to be sent from its original.
+const lentSize = 33 << 20
+
+// claimedTypes returns the type of each queued entry. A loan is a symbolic link.
+func (o *outbox) claimedTypes() (types []fs.FileMode) {
+	for _, name := range o.claimed() {
+		if st, err := os.Lstat(filepath.Join(o.dir, ".relay", name)); err == nil {
+			types = append(types, st.Mode().Type())
+		}
+	}
+	return types
+}
+
 // dead lists the files below .relay/dead/, reasons included.
 func (o *outbox) dead() []string { return listFiles(o.t, filepath.Join(o.dir, ".relay", "dead")) }
 

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -228,5 +230,33 @@ func TestLegacyAndCurrentCollectorInOneCluster(t *testing.T) {
 	}
 	ours.check(s.made())
 	legacy.check(s.made())
+	o.check()
+}
+
+// That collector publishes whatever it has got, so an original that changes would arrive torn. The sender does not yet
+// know the kind of the collector when it stages the first file.
+func TestLegacyCollectorGetsOnlyPrivateCopies(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	copied := w.mkdir("copied")
+	out := w.outbox("out", "c", fmt.Sprintf("copy: %q", copied))
+	o := newLegacyCollector(t)
+	o.setBroken(func(_ http.ResponseWriter, r *http.Request) bool {
+		if types := out.claimedTypes(); r.Method == http.MethodPut && !slices.Equal(types, []fs.FileMode{0}) {
+			t.Errorf("the queue has entries of the types %v during an upload, want one regular file", types)
+		}
+		return false
+	})
+	w.cluster("c").add("legacy", o.port)
+	w.node("up", out).startReady()
+	r := readInbox(t, o.dir, takeAll)
+	s := newSamples(44)
+	p := newProducer(t, copied, s)
+	for range 2 {
+		p.dropOf(1, lentSize)
+		r.await(waitLimit, s.made())
+		out.awaitEmpty(waitLimit)
+	}
+	r.check(s.made())
 	o.check()
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/bucket-relay/bucket-relay/node/nodetest"
@@ -23,7 +24,7 @@ func TestReleasedCollectorGetsEachCopiedVersionOnce(t *testing.T) {
 		path := filepath.Join(in.dir, name)
 		nodetest.Within(t, waitLimit, name+" in the inbox", func() (bool, string) {
 			got, err := os.ReadFile(path)
-			return string(got) == content, fmt.Sprintf("%q, %v\n%s", got, err, up.tail())
+			return string(got) == content, fmt.Sprintf("%.20q, %v\n%s", got, err, up.tail())
 		})
 		out.awaitEmpty(waitLimit)
 		if err := os.Remove(path); err != nil {
@@ -43,8 +44,9 @@ func TestReleasedCollectorGetsEachCopiedVersionOnce(t *testing.T) {
 	write("changed", "tuesday")
 	up.startReady()
 	consume("changed", "tuesday")
-	write("new", "two")
-	consume("new", "two")
+	large := strings.Repeat("x", lentSize)
+	write("new", large)
+	consume("new", large)
 
 	up.stop()
 	if repeated, err := filepath.Glob(filepath.Join(in.dir, "[^.]*")); err != nil || len(repeated)+len(out.dead()) > 0 {
