@@ -183,6 +183,27 @@ func TestNodeJSNetworkServer(t *testing.T) {
 	awaitRemoved(t, waitLimit, "ours", up)
 }
 
+// Before the first upload of a large copied file, the sender asks what the collector is. The collector must survive that.
+func TestNodeJSCollectorGetsALargeCopiedFile(t *testing.T) {
+	tier.Full(t)
+	t.Parallel()
+	o, w := newLegacyPrograms(t), newWorld(t)
+	inbox, collector := o.collector(o.network(), "c", "", freePort(t))
+	w.cluster("c").add("legacy", awaitListening(t, collector))
+	copied := w.mkdir("copied")
+	out := w.outbox("out", "c", fmt.Sprintf("copy: %q", copied))
+	w.node("up", out).startReady()
+	w.writeFile(filepath.Join(copied, "dump"), strings.Repeat("x", lentSize))
+	nodetest.Within(t, waitLimit, "the whole file", func() (bool, string) {
+		st, err := os.Stat(filepath.Join(inbox, "dump"))
+		return err == nil && st.Size() == lentSize, collector.tail()
+	})
+	out.awaitEmpty(waitLimit)
+	if names := listFiles(t, inbox); len(names) != 1 || !collector.running() {
+		t.Errorf("the inbox has %q\n%s", names, collector.tail())
+	}
+}
+
 // The Node.js programs join a current network. The test covers a network without a leader, a
 // cluster without collectors, and a request with an unknown Host header.
 func TestNodeJSProgramsInANetwork(t *testing.T) {

@@ -49,7 +49,7 @@ func (o *legacyCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if broken != nil && broken(w, r) {
 		return
 	}
-	if r.Method == "RELAY-WHO" { // Node.js itself rejects unknown methods
+	if strings.HasPrefix(r.Method, "RELAY-") { // Node.js itself rejects unknown methods
 		conn := hijack(w)
 		_, _ = io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
 		_ = conn.Close()
