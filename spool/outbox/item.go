@@ -172,7 +172,7 @@ type File struct {
 //
 // Open returns ErrChanged or ErrDiffers if the file no longer matches the item, ErrDiffers if its size is not that
 // of its receipt, fs.ErrNotExist if it is gone, and spool.ErrNotRegular if it is not a regular file. For a loan, it
-// returns [loan.ErrPending] and asks the lender for the copy, or it returns [loan.ErrWithdrawn].
+// returns [loan.ErrPending] and asks the lender for the copy, or it returns [loan.ErrWithdrawn] or [loan.ErrOrphaned].
 func (q *Queue) Open(it Item) (*File, error) {
 	if err := q.o.calls.enter(); err != nil {
 		return nil, err

@@ -261,14 +261,14 @@ func (s *sealer) needsSeal(j sealJob) bool {
 	return r == nil
 }
 
-// open opens the file of a job. It returns nil for a file that is gone, and for a file that the
+// open opens the file of a job. It returns nil for a file without content, and for a file that the
 // node may not read, which the delivery reports.
 func (j sealJob) open() (disk.File, error) {
 	d, name := j.locate()
 	f, err := d.Open(name)
 	isDenied := errors.Is(err, fs.ErrPermission) || disk.IsOwn(err)
-	isGone := errors.Is(err, fs.ErrNotExist) || errors.Is(err, loan.ErrWithdrawn) || errors.Is(err, loan.ErrOrphaned)
-	if isDenied || isGone || errors.Is(err, spool.ErrNotRegular) {
+	lacksContent := errors.Is(err, fs.ErrNotExist) || errors.Is(err, loan.ErrWithdrawn) || errors.Is(err, loan.ErrOrphaned)
+	if isDenied || lacksContent || errors.Is(err, spool.ErrNotRegular) {
 		return nil, nil
 	}
 	return f, err

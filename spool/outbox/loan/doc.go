@@ -10,6 +10,7 @@
 //
 // A [Set] presents the loans in the directories of the queues as regular files, so the outbox moves, counts and removes
 // them like other files. Only [Loan.Borrow] reads a loan. Any other reader gets [ErrPending] until the loan is filled.
+// In an outbox that was replaced, a loan has no lender, and readers get [ErrOrphaned].
 //
 // The package does not decide which files are lent, or when they are filled.
 //
