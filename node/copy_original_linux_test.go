@@ -114,19 +114,43 @@ func TestRetainedFileIsNotSentFromItsOriginal(t *testing.T) {
 	})
 }
 
+// orphanLoan replaces the staging area during an upload, and returns its path once the status has the remedy.
+func orphanLoan(t *testing.T) (hub, shop *resident, staging string) {
+	hub, shop = lendFile(t, "", ", rate: 4MB/s")
+	staging = hub.Spools().Spools[0].Path
+	hub.world.must(errors.Join(os.Rename(staging, staging+".old"), os.Mkdir(staging, 0o750)))
+	hub.outboxes.Check()
+	hub.awaitOrphanRemedy(true)
+	return hub, shop, staging
+}
+
+func (r *resident) awaitOrphanRemedy(isShown bool) {
+	nodetest.Eventually(r.world.t, "a change of the remedy", func() (bool, string) {
+		time.Sleep(time.Second)
+		r.outboxes.Check()
+		all := r.Spools().Spools
+		hasRemedy := func(s httpapi.Spool) bool { return strings.HasPrefix(s.Remedy, "move the replaced staging area back") }
+		return slices.ContainsFunc(all, hasRemedy) == isShown, fmt.Sprintf("%+v", all)
+	})
+}
+
 func TestLoanInAReplacedStagingAreaWaitsForItsReturn(t *testing.T) {
 	t.Parallel()
 	simnet.Test(t, func(t *testing.T) {
-		hub, shop := lendFile(t, "", ", rate: 4MB/s")
-		staging := hub.Spools().Spools[0].Path
-		hub.world.must(errors.Join(os.Rename(staging, staging+".old"), os.Mkdir(staging, 0o750)))
-		hub.outboxes.Check()
-		checkUntil(t, hub.Node, "the remedy", func() (bool, string) {
-			all := hub.Spools().Spools
-			hasRemedy := func(s httpapi.Spool) bool { return strings.HasPrefix(s.Remedy, "move the replaced staging area back") }
-			return slices.ContainsFunc(all, hasRemedy), fmt.Sprintf("%+v", all)
-		})
+		hub, shop, staging := orphanLoan(t)
 		hub.world.must(errors.Join(removeInUse(t, staging), os.Rename(staging+".old", staging)))
 		shop.awaitCopy("dump", largeText("a"))
+	})
+}
+
+func TestDeletingAReplacedStagingAreaDoesNotHideTheUnsentFile(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		hub, _, staging := orphanLoan(t)
+		hub.world.must(removeInUse(t, staging+".old"))
+		hub.awaitOrphanRemedy(false)
+		if s := hub.Spools().Spools[0]; s.Status == httpapi.StatusOK || !strings.Contains(s.Remedy, "confirm") {
+			t.Errorf("the outbox does not ask which files to send: %+v", s)
+		}
 	})
 }
