@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -84,6 +85,9 @@ func (w *fixture) errorLog() string {
 // put publishes files in the inbox, each with its name as content.
 func (w *fixture) put(names ...string) {
 	w.t.Helper()
+	// A command that another test starts now would inherit the open file, and count as its writer until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for _, name := range names {
 		staged := filepath.Join(filepath.Dir(w.in), "staged")
 		if err := os.WriteFile(staged, []byte(name), 0o644); err != nil {
