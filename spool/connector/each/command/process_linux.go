@@ -1,11 +1,9 @@
 package command
 
 import (
-	"bytes"
 	"context"
 	"os"
 	"os/signal"
-	"strconv"
 	"syscall"
 	"unsafe"
 
@@ -16,28 +14,6 @@ import (
 // instead of stopping it. The kernel kills the command, but not its children, when this process dies.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
-}
-
-// killAttempt kills the processes that have the given NAME=value in their environment, and reports
-// whether it found any. This finds descendants that left the process group or outlived their parent.
-func killAttempt(variable string) (found bool) {
-	self := strconv.Itoa(os.Getpid())
-	if link, _ := os.Readlink("/proc/self"); link != self {
-		return false // /proc is missing or shows another PID namespace
-	}
-	entries, _ := os.ReadDir("/proc") // the lock on the work directory covers what is missed
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil || e.Name() == self {
-			continue
-		}
-		env, _ := os.ReadFile("/proc/" + e.Name() + "/environ") // fails for processes of other users
-		if bytes.Contains(append([]byte{0}, env...), []byte("\x00"+variable+"\x00")) {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited already
-			found = true
-		}
-	}
-	return found
 }
 
 // ReapLoop reaps orphaned processes until ctx ends. It is needed when this program is process 1, as
