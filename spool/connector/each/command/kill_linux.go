@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// maxListings ends a search that unrelated processes prolong, such as one whose exec hangs on a share.
+	// maxListings keeps an unrelated process from blocking a retry, for example if its exec hangs on a share.
+	// The search therefore misses a process of the attempt whose exec lasts longer than all these listings.
 	maxListings = 1000
 	// execPoll is the pause before the environment of a process that is in exec is read again.
 	execPoll = time.Millisecond
@@ -25,8 +26,11 @@ const (
 // killAttempt kills the processes that have the given NAME=value in their environment, and reports
 // whether it found any. This finds descendants that left the process group or outlived their parent.
 //
-// A process can fork and exit after a listing, as a daemon does. The search therefore ends only with a listing whose
-// processes were all checked before it.
+// A process can fork and exit after a listing, as a daemon does. The search therefore repeats the listing until it has
+// no unchecked process, up to maxListings times.
+//
+// The search does not leave the wait for an exec to its caller. A new search would forget the checked processes, and on a
+// busy machine it could always meet another exec.
 func killAttempt(variable string) (found bool) {
 	self := strconv.Itoa(os.Getpid())
 	if link, _ := os.Readlink("/proc/self"); link != self {
@@ -88,8 +92,8 @@ const (
 // withoutProgram has the flags of a process that has no program: PF_EXITING and PF_KTHREAD.
 const withoutProgram = 0x4 | 0x200000
 
-// isHiddenByExec reports whether the environment of a process has only seemed empty. It seems so from the moment when
-// an exec frees the old program until the new program is loaded.
+// isHiddenByExec reports whether the environment of a process was read as empty because of an exec. The kernel shows no
+// environment after it has freed the old program, until it has loaded the new program.
 func isHiddenByExec(pid string) bool {
 	stat, _ := os.ReadFile("/proc/" + pid + "/stat") // the process may have exited
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
