@@ -125,9 +125,7 @@ func orphanLoan(t *testing.T) (hub, shop *resident, staging string) {
 }
 
 func (r *resident) awaitOrphanRemedy(isShown bool) {
-	nodetest.Eventually(r.world.t, "a change of the remedy", func() (bool, string) {
-		time.Sleep(time.Second)
-		r.outboxes.Check()
+	checkUntil(r.world.t, r.Node, "a change of the remedy", func() (bool, string) {
 		all := r.Spools().Spools
 		hasRemedy := func(s httpapi.Spool) bool { return strings.HasPrefix(s.Remedy, "move the replaced staging area back") }
 		return slices.ContainsFunc(all, hasRemedy) == isShown, fmt.Sprintf("%+v", all)
