@@ -58,19 +58,32 @@ func (c *Client) orderAtFormerWorker(ctx context.Context, to link.Endpoint, clus
 	return report, err
 }
 
-// followFormerWorker asks for the load, and then for the states. Such a worker holds a request for [spool.MaxHold] or
-// not at all, so a short hold is left out.
+// followFormerWorker asks for the load, and then for the states.
 func (c *Client) followFormerWorker(ctx context.Context, to link.Endpoint, cluster string, f spool.Follow) (spool.WorkerReport, error) {
-	req := c.newRequest(methodAsk, to, string(pathInspect))
-	var hold time.Duration
-	if f.Hold >= time.Second {
-		hold = spool.MaxHold
-		req.Header.Set(headerAwait, f.Known.Fingerprint())
-	}
-	report, err := c.askWorker(ctx, req, to, cluster, nil, hold)
+	report, err := c.awaitFormerLoad(ctx, to, cluster, f)
 	if err != nil || len(f.Keys) == 0 {
 		return report, err
 	}
 	report.States, err = c.Ask(ctx, to, cluster, f.Keys)
 	return report, err
+}
+
+// awaitFormerLoad returns the load when it has changed, or after f.Hold. Such a worker holds a request for [spool.MaxHold] or not
+// at all. The client must end a shorter hold itself, because the sender's orders wait behind an overdue request. That closes the
+// connection, so a very short hold is left out.
+func (c *Client) awaitFormerLoad(ctx context.Context, to link.Endpoint, cluster string, f spool.Follow) (spool.WorkerReport, error) {
+	if f.Hold >= time.Second {
+		holding, endHold := context.WithCancel(ctx)
+		defer endHold()
+		if f.Hold < spool.MaxHold {
+			defer time.AfterFunc(f.Hold, endHold).Stop()
+		}
+		req := c.newRequest(methodAsk, to, string(pathInspect))
+		req.Header.Set(headerAwait, f.Known.Fingerprint())
+		report, err := c.askWorker(holding, req, to, cluster, nil, spool.MaxHold)
+		if holding.Err() == nil {
+			return report, err
+		}
+	}
+	return c.askWorker(ctx, c.newRequest(methodAsk, to, string(pathInspect)), to, cluster, nil, 0)
 }

@@ -139,19 +139,42 @@ func TestAskingJobEndsAHeldPoll(t *testing.T) {
 
 func TestWorkerHoldsARequestOnlyAsLongAsItsSenderWants(t *testing.T) {
 	t.Parallel()
-	simnet.Test(t, func(t *testing.T) {
-		w := askingWorker{from: time.Now().Add(time.Hour)}
-		s := serveCollector(t, newFakeInbox(t), func(c *Collector) { c.cfg.Worker = w })
-		load, _ := w.Load()
-		client := newTestClient(t)
-		for hold, want := range map[time.Duration]time.Duration{0: 0, 3 * time.Second: 3 * time.Second, time.Minute: spool.MaxHold} {
-			began := time.Now()
-			_, err := client.Follow(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.Follow{Known: load, Hold: hold})
-			if took := time.Since(began); err != nil || (took-want).Abs() > 100*time.Millisecond {
-				t.Errorf("a hold of %s has taken %s: %v", hold, took, err)
-			}
+	for version, wrap := range map[string]func(http.Handler) http.Handler{
+		"current": func(h http.Handler) http.Handler { return h },
+		"0.12.0":  withoutFollow,
+	} {
+		t.Run(version, func(t *testing.T) {
+			t.Parallel()
+			simnet.Test(t, func(t *testing.T) {
+				w := askingWorker{from: time.Now().Add(time.Hour)}
+				collector := newTestCollector(newFakeInbox(t))
+				collector.cfg.Worker = w
+				checkHolds(t, serveHandler(t, wrap(collector)), w)
+			})
+		})
+	}
+}
+
+// withoutFollow makes a worker decline the request that version 0.12.0 lacks.
+func withoutFollow(collector http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if actionOf(r) == pathFollow {
+			r.URL.Path = "/not-offered"
 		}
+		collector.ServeHTTP(w, r)
 	})
+}
+
+func checkHolds(t *testing.T, s *collectorServer, w Worker) {
+	load, _ := w.Load()
+	client := newTestClient(t)
+	for hold, want := range map[time.Duration]time.Duration{0: 0, 3 * time.Second: 3 * time.Second, time.Minute: spool.MaxHold} {
+		began := time.Now()
+		report, err := client.Follow(t.Context(), link.Endpoint{Address: s.addr}, "cluster1", spool.Follow{Known: load, Hold: hold})
+		if took := time.Since(began); err != nil || report.Load != load || (took-want).Abs() > 100*time.Millisecond {
+			t.Errorf("a hold of %s has taken %s: %+v, %v", hold, took, report.Load, err)
+		}
+	}
 }
 
 func TestWorkerRejectsAnOrderThatIsUnknownOrNamesNoFile(t *testing.T) {
