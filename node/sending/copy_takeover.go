@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/fsm"
-	"github.com/bucket-relay/bucket-relay/httpapi"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer"
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
 	"github.com/bucket-relay/bucket-relay/node/config/routing"
@@ -122,7 +121,7 @@ func (t takeover) askAll(ctx context.Context, cl fsm.Cluster, files []spool.Cand
 			continue
 		}
 		failure = fmt.Errorf("inbox %s: %w", c.ID, err)
-		if ctx.Err() != nil || isFromInbox(err) {
+		if ctx.Err() != nil || link.ErrorOf(err).IsFromCollector() {
 			return spool.Matches{}, failure
 		}
 		unreachable[c.ID] = err
@@ -146,12 +145,6 @@ func mayHold(cl fsm.Cluster, id fsm.CollectorID, name string) bool {
 	}
 	order := routing.Prefer(routing.KeyOf(cl, name))
 	return !slices.ContainsFunc(cl.Collectors, func(other fsm.Collector) bool { return order(other.ID, id) < 0 })
-}
-
-// isFromInbox reports whether an error is a collector's own response, and not a failure of the network or a proxy.
-func isFromInbox(err error) bool {
-	e := link.ErrorOf(err)
-	return e.Status != 0 && e.Code != httpapi.CodeNoProblem && e.Code != link.CodeUnreachable
 }
 
 // askInbox asks about the files with the indexes in open, until none is pending, and stores their matches.

@@ -172,6 +172,11 @@ func (e *Error) Error() string {
 	return text
 }
 
+// IsFromCollector reports whether the error is a collector's own response, and not a failure of the network or a proxy.
+func (e *Error) IsFromCollector() bool {
+	return e.Status != 0 && e.Code != codeNoProblem && e.Code != CodeUnreachable
+}
+
 // Cause returns why the attempt failed, for a message that already names the collector: for example
 // "no response for 5s". If the collector responded, the text includes the error code, because an
 // operator selects dead letters by that code.

@@ -20,9 +20,12 @@ const retryLead = 5 * time.Second
 
 // examine asks a worker for the details that the states in its response leave open, and stores the changes. It precedes
 // applyResponse, so an operator never sees a failure that a restart would forget.
-func (q *queue) examine(qu *query, states []spool.Processing) map[*retainedFile]jobChange {
+//
+// It returns the error of a worker that has stopped responding, so that the whole query fails. That worker may be gone with the
+// only text of a failure. The job then runs again, instead of failing without an explanation.
+func (q *queue) examine(qu *query, states []spool.Processing) (map[*retainedFile]jobChange, error) {
 	if !qu.target.isWorker {
-		return nil
+		return nil, nil
 	}
 	load := qu.holder.to.worker.load()
 	if qu.files[0].Fixed() { // the worker keeps the attempts and the dead letter of a file that cannot move
@@ -30,21 +33,24 @@ func (q *queue) examine(qu *query, states []spool.Processing) map[*retainedFile]
 	}
 	b, changes := q.selectUnclear(qu, states, load)
 	if len(changes) == 0 {
-		return nil
+		return nil, nil
 	}
 	at := &jobsAt{collector: qu.holder.to, target: qu.target}
 	for i, report := range at.act(q.env.ctx, progressAction(load), b.idsOf(b.files)) {
 		changes[i].report = report
 		changes[i].to = changes[i].to.Progress(report, load)
 	}
-	if err := b.recordJobs(changes); err != nil { // the worker keeps its dead letters
-		return nil
+	if at.failure != nil && !at.hasDeclined() && !at.failure.IsFromCollector() {
+		return nil, at.failure
+	}
+	if isRecorded := b.recordJobs(changes) == nil; !isRecorded { // logged; the worker keeps its dead letters
+		return nil, nil
 	}
 	byFile := make(map[*retainedFile]jobChange, len(changes))
 	for _, c := range changes {
 		byFile[c.file] = c
 	}
-	return byFile
+	return byFile, nil
 }
 
 // recordRetriesThere numbers the failed jobs that their holder has forgotten. An operator has retried them there, so their

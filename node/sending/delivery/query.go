@@ -120,8 +120,8 @@ func (q *queue) ask(qu *query) ([]spool.Processing, error) {
 		return nil, err
 	}
 	q.recordRetriesThere(qu, states)
-	qu.examined = q.examine(qu, states)
-	return states, nil
+	qu.examined, err = q.examine(qu, states)
+	return states, err
 }
 
 func (q *queue) send(qu *query) ([]spool.Processing, error) {

@@ -281,7 +281,7 @@ func (l *retainLink) Act(_ context.Context, _ string, action spool.WorkerAction,
 	if isOffered := w != nil && (action == spool.JobWatch || action == w.offers); !isOffered {
 		return nil, failWith(link.Refused, cmp.Or(l.b.inbox(l.id).jobsCode, link.CodeNotAcknowledged))
 	}
-	l.roundTrip(func(in *fakeInbox) { jobs, err = in.watch(keys) })
+	l.roundTrip(func(in *fakeInbox) { jobs, err = in.watch(action, keys) })
 	return jobs, err
 }
 

@@ -133,8 +133,8 @@ func (in *fakeInbox) act(action spool.WorkerAction, keys []string) (report spool
 	return report, nil
 }
 
-func (in *fakeInbox) watch(keys []string) (jobs []spool.Job, _ error) {
-	report, err := in.act(spool.JobWatch, keys)
+func (in *fakeInbox) watch(action spool.WorkerAction, keys []string) (jobs []spool.Job, _ error) {
+	report, err := in.act(action, keys)
 	for i, state := range report.States {
 		if state.State == spool.ProcessingPending && in.rows[keys[i]].isBegun && in.worker.state != spool.ConsumerStopped {
 			state.State = spool.ProcessingRunning
