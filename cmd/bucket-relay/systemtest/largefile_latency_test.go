@@ -18,9 +18,9 @@ type smallFileRun struct {
 	overtook int // how many arrived before the large file
 }
 
-// Small files must not wait for a large file in the same outbox. Beside a file of 2 GiB, their p99
-// latency is at most 100 ms. Other disk activity can only increase the latency, so one success in
-// three attempts is enough.
+// Small files must not wait for a large file in the same outbox. Their syncs share the disk with that file, so their latency
+// depends on the disk, and the limit is a share of the large file's time. Other disk activity can only increase the latency,
+// so one success in three attempts is enough.
 func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
 	tier.Measured(t)
 	w := newWorld(t)
@@ -28,19 +28,21 @@ func TestSmallFilesFlowBesideALargeOne(t *testing.T) {
 	up, down := w.node("up", out), w.node("down", in)
 	down.startReady()
 	up.startReady()
-	var p99 durations
+	const maxShare = 0.1
+	var shares []float64
 	for range 3 {
-		p99 = append(p99, besideLarge(w, out, in, 2<<30))
-		if p99.quantile(0) <= 100*time.Millisecond {
+		share := besideLarge(w, out, in, 2<<30)
+		if share <= maxShare {
 			return
 		}
+		shares = append(shares, share)
 	}
-	t.Errorf("p99 is %v, want at most 100 ms", p99)
+	t.Errorf("the p99 latency divided by the large file's time is %.2f, want at most %.2f", shares, maxShare)
 }
 
-// besideLarge sends a large file together with small files and returns the p99 latency of the small
-// files. It leaves the inbox empty.
-func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duration) {
+// besideLarge sends a large file together with small files. It returns the p99 latency of the small files, divided by the
+// time of the large file. It leaves the inbox empty.
+func besideLarge(w *world, out *outbox, in *inbox, size int64) (share float64) {
 	t := w.t
 	t.Helper()
 	source := filepath.Join(w.dir, "large")
@@ -70,7 +72,7 @@ func besideLarge(w *world, out *outbox, in *inbox, size int64) (p99 time.Duratio
 	if err := os.Remove(filepath.Join(in.dir, "large")); err != nil {
 		t.Error(err)
 	}
-	return b.took.quantile(0.99)
+	return b.took.quantile(0.99).Seconds() / passing.Seconds()
 }
 
 // run drops small files until the large file has arrived, and then waits for the remaining small files.
