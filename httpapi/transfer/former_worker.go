@@ -68,9 +68,9 @@ func (c *Client) followFormerWorker(ctx context.Context, to link.Endpoint, clust
 	return report, err
 }
 
-// awaitFormerLoad returns the load when it has changed, or after f.Hold. Such a worker holds a request for [spool.MaxHold] or not
-// at all. The client must end a shorter hold itself, because the sender's orders wait behind an overdue request. That closes the
-// connection, so a very short hold is left out.
+// awaitFormerLoad returns the load when it has changed, or after f.Hold. A worker of 0.12.0 holds a request for [spool.MaxHold] or
+// not at all. The client must end a shorter hold itself, because the sender's orders wait behind an overdue request. Ending a
+// hold closes the connection, so the client asks for no hold below a second.
 func (c *Client) awaitFormerLoad(ctx context.Context, to link.Endpoint, cluster string, f spool.Follow) (spool.WorkerReport, error) {
 	if f.Hold >= time.Second {
 		holding, endHold := context.WithCancel(ctx)

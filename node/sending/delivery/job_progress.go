@@ -21,7 +21,7 @@ const retryLead = 5 * time.Second
 // examine asks a worker for the details that the states in its response leave open, and stores the changes. It precedes
 // applyResponse, so an operator never sees a failure that a restart would forget.
 //
-// It returns the error of a worker that has stopped responding, so that the whole query fails. That worker may be gone with the
+// If the worker does not respond, examine returns that error, and the whole query fails. The worker may have vanished with the
 // only text of a failure. The job then runs again, instead of failing without an explanation.
 func (q *queue) examine(qu *query, states []spool.Processing) (map[*retainedFile]jobChange, error) {
 	if !qu.target.isWorker {
@@ -40,7 +40,8 @@ func (q *queue) examine(qu *query, states []spool.Processing) (map[*retainedFile
 		changes[i].report = report
 		changes[i].to = changes[i].to.Progress(report, load)
 	}
-	if at.failure != nil && !at.hasDeclined() && !at.failure.IsFromCollector() {
+	hasResponded := at.failure == nil || at.hasDeclined() || at.failure.IsFromCollector()
+	if !hasResponded {
 		return nil, at.failure
 	}
 	if isRecorded := b.recordJobs(changes) == nil; !isRecorded { // logged; the worker keeps its dead letters
