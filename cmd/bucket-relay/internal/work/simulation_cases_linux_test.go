@@ -46,6 +46,28 @@ func TestRetryGoesToAnotherWorkerAndCountsAsAnAttempt(t *testing.T) {
 	})
 }
 
+// The resumed worker has one slot, so it gives one job back before it has taken that job again.
+func TestAttemptsCountThroughAKillAndAStopOfTheWorker(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		f := newFarm(t, 1, 1)
+		f.submit(failing, 3*time.Second)
+		f.submit(failing, 3*time.Second)
+		m := f.awaitRun(1)
+		time.Sleep(3*time.Second + inFlight)
+		m.faults <- fault{resumes, restartDelay}
+		f.awaitRun(2)
+		m.faults <- fault{getsSIGTERM, restartDelay}
+		f.awaitOutcomes(10 * time.Minute)
+		f.update(func() {
+			failed := slices.DeleteFunc(slices.Clone(f.runs), func(r *run) bool { return r.outcome != runFailed })
+			if len(failed) != 2*tries {
+				t.Errorf("two jobs have had the attempts %v", failed)
+			}
+		})
+	})
+}
+
 // Only the sender knows the attempts at other workers, so the last worker uses all of its own.
 func TestJobWhoseSenderIsGoneForGoodEndsAtItsWorker(t *testing.T) {
 	t.Parallel()

@@ -129,6 +129,7 @@ func (j Job) Report(p spool.Processing) Job {
 	case p.State == spool.ProcessingFailed && !j.IsCancelled:
 		return j.become(Failed, p.Reason)
 	case j.State == Failed:
+		j.attemptsHere = 0
 		return j.become(Assigned, "")
 	}
 	return j
@@ -162,10 +163,11 @@ func (j Job) Progress(report spool.Job, worker spool.Load) Job {
 	}
 	j = j.Report(report.Processing)
 	isRunning := report.State == spool.ProcessingRunning
-	if worker.IsCache() {
-		j.attemptsHere = min(report.Failure.Attempts, maxAttempts)
+	attempts := min(report.Failure.Attempts, maxAttempts)
+	if worker.IsCache() { // after a kill, a cache reports no attempts until it takes the job again
+		j.attemptsHere = max(j.attemptsHere, attempts)
 	}
-	isOutOfTries := worker.IsCache() && j.attemptsHere > 0 && j.Attempts+j.attemptsHere >= worker.Tries
+	isOutOfTries := worker.IsCache() && attempts > 0 && j.Attempts+attempts >= worker.Tries
 	awaitsAttempt := report.AwaitsRetry || report.State.IsRecalled()
 	switch {
 	case j.State == Failed:

@@ -67,6 +67,16 @@ func TestAttemptsAddUpOverWorkers(t *testing.T) {
 	}
 }
 
+func TestOnlyAnOperatorsRetryLowersTheAttempts(t *testing.T) {
+	j := Job{}.Assign().Progress(awaitingRetry(2), cache)
+	if got := j.Progress(spool.Job{Processing: pending}, cache).Return(NotBegun).Attempts; got != 2 {
+		t.Errorf("a job returns from a resumed worker with %d attempts, want 2", got)
+	}
+	if got := j.Report(failed).Report(pending).Return(NotBegun).Attempts; got != 0 {
+		t.Errorf("a retried job returns with %d attempts, want 0", got)
+	}
+}
+
 func TestOnlyALastingWorkerMayRetryItsFailure(t *testing.T) {
 	for worker, want := range map[spool.Load]State{cache: Failed, lasting: Assigned} {
 		j := Job{}.Assign().Progress(spool.Job{Processing: failed}, worker)
