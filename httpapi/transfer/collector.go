@@ -479,7 +479,7 @@ var routineCodes = map[string]bool{
 // warningPause and code. Other rejections are logged at debug level.
 func (c *Collector) logRejection(p *httpapi.Problem, err error, attrs ...any) {
 	level := slog.LevelDebug
-	isRoutine := routineCodes[p.Code] || p.Paused
+	isRoutine := routineCodes[p.Code] || p.Paused || errors.Is(err, context.Canceled)
 	if !isRoutine && c.shouldWarn(p.Code) {
 		level = slog.LevelWarn
 	}

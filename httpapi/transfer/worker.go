@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -136,6 +137,9 @@ func (c *Collector) act(r *http.Request, body io.Reader) (responseFunc, error) {
 		report, err = c.cfg.Worker.Act(order, keys)
 	default:
 		return nil, fmt.Errorf("%w: %s names no order", httpapi.ErrBadHeader, headerOrder)
+	}
+	if errors.Is(err, context.Canceled) { // an order ends a hold in this way, and logRejection must recognize that
+		return nil, err
 	}
 	if err != nil {
 		return nil, unavailable(err)

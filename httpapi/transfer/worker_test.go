@@ -1,9 +1,13 @@
 package transfer
 
 import (
+	"bytes"
+	"context"
+	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/bucket-relay/bucket-relay/httpapi/transfer/link"
@@ -153,6 +157,27 @@ func TestWorkerHoldsARequestOnlyAsLongAsItsSenderWants(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHoldThatItsSenderEndsIsNoWarning(t *testing.T) {
+	t.Parallel()
+	simnet.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		w := askingWorker{from: time.Now().Add(time.Hour)}
+		s := serveCollector(t, newFakeInbox(t), func(c *Collector) {
+			c.cfg.Worker = w
+			c.cfg.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		})
+		load, _ := w.Load()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := newTestClient(t).Follow(ctx, link.Endpoint{Address: s.addr}, "cluster1", spool.Follow{Known: load, Hold: spool.MaxHold})
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if text := log.String(); err == nil || !strings.Contains(text, "level=DEBUG") || strings.Contains(text, "level=WARN") {
+			t.Errorf("the request has ended with %v, and the log has:\n%s", err, text)
+		}
+	})
 }
 
 // withoutFollow makes a worker decline the request that version 0.12.0 lacks.
