@@ -389,18 +389,22 @@ func TestPoolLosesNoFileAtAnyStepOfARecall(t *testing.T) {
 	}
 }
 
+// A job moves if two senders have chosen the same free slot. That depends on chance, so a steady flow needs a large sample.
 func TestPoolOfEqualWorkersMovesFewFiles(t *testing.T) {
 	tier.Full(t)
 	tier.NoRace(t)
 	t.Parallel()
-	for name, pause := range map[string]time.Duration{"a backlog": 0, "a steady flow": 240 * time.Millisecond} {
+	for name, load := range map[string]struct {
+		rounds int
+		pause  time.Duration
+	}{"a backlog": {2, 0}, "a steady flow": {10, 240 * time.Millisecond}} {
 		simnet.Run(t, name, func(t *testing.T) {
 			p := newPool(t, 3, slices.Repeat([]time.Duration{time.Second}, 5)...)
 			rng := rand.New(rand.NewPCG(1, 1))
-			for range 2 {
+			for range load.rounds {
 				for range 300 {
 					p.submit(1)
-					time.Sleep(time.Duration(rng.ExpFloat64() * float64(pause)))
+					time.Sleep(time.Duration(rng.ExpFloat64() * float64(load.pause)))
 				}
 				p.awaitFinished(p.jobs, nearIdeal(60))
 			}
